@@ -1,10 +1,11 @@
 // Makes the model requests and tool calls of the Vercel AI SDK durable steps. It needs 7.0.88 of the package `ai`,
 // and so Node 22. No other entry point imports this module.
 import * as ai from "ai";
-import { generateText, type LanguageModel, type Output, type ToolLoopAgent, type ToolSet } from "ai";
+import { generateText, type LanguageModel, type Output, type streamText, type ToolLoopAgent, type ToolSet } from "ai";
 import { AgentCall, type DurableOptions, reject } from "./agents/call.js";
 import { durableModel } from "./agents/model.js";
 import { DurableTools } from "./agents/tools.js";
+import { muteAfterAbort, streamInWorkflow, workflowSettings } from "./agents/workflow.js";
 import { needsOf } from "./jobs/permits.js";
 import type { Run } from "./jobs/run.js";
 
@@ -20,6 +21,8 @@ type AnyAgent = ToolLoopAgent<never, ToolSet>;
  */
 export interface Durable {
   generateText: typeof generateText;
+  /** Needs a workflow. Its streams get each response once that is recorded, and throw the error of the call. */
+  streamText: typeof streamText;
   /** Returns a copy of the agent. To stream its text, use the option `stream`. */
   agent<CallOptions, Tools extends ToolSet, Context extends Record<string, unknown>, Out extends Output.Output>(
     agent: ToolLoopAgent<CallOptions, Tools, Context, Out>,
@@ -28,7 +31,7 @@ export interface Durable {
 
 /**
  * Returns calls whose model requests and tool calls are steps of the job. The steps are numbered, so concurrent calls
- * each need a `name` or a `run.scope`.
+ * of a plain job each need a `name` or a `run.scope`.
  */
 export function durable(run: Run<never>, options: DurableOptions = {}): Durable {
   const { approvalTimeoutMs, modelSteps = {}, toolSteps = {} } = options;
@@ -39,7 +42,12 @@ export function durable(run: Run<never>, options: DurableOptions = {}): Durable 
 
   const generate = (settings: Settings) => {
     const call = new AgentCall(run, options);
-    return call.guard(() => generateText(durableSettings(call, settings)));
+    return call.guard(settings.abortSignal, () => generateText(durableSettings(call, settings)));
+  };
+  const stream = (settings: Settings) => {
+    const call = new AgentCall(run, options, true);
+    if (!call.workflow) reject("streamText in a plain job", "use app.workflow, or generateText with the option stream");
+    return streamInWorkflow(call, settings.abortSignal, () => durableSettings(call, settings));
   };
   const agent = ({ id, settings }: AnyAgent) => ({
     generate: (parameters: Parameters<AnyAgent["generate"]>[0]) => {
@@ -50,15 +58,15 @@ export function durable(run: Run<never>, options: DurableOptions = {}): Durable 
         return durableSettings(call, prepared as Settings) as never;
       };
       // Version 5 lacks the class, and has to load in order to be told so.
-      const copy = new ai.ToolLoopAgent<never, ToolSet>({ ...settings, prepareCall });
-      return call.guard(() => {
+      const copy = new ai.ToolLoopAgent<never, ToolSet>({ ...muteAfterAbort(call, settings), prepareCall });
+      return call.guard(parameters.abortSignal, () => {
         checkSettings(call, parameters);
-        return copy.generate({ ...parameters, abortSignal: call.signal });
+        return copy.generate({ ...muteAfterAbort(call, parameters), abortSignal: call.signal });
       });
     },
   });
   // The copies have the types of the originals.
-  return { generateText: generate, agent } as unknown as Durable;
+  return { generateText: generate, streamText: stream, agent } as unknown as Durable;
 }
 
 const timeoutAdvice = "set timeoutMs in modelSteps or toolSteps, or cancel the job";
@@ -73,10 +81,18 @@ const unsupported = {
   experimental_toolCallers: "let the model call its tools directly",
 };
 
+const unsupportedInWorkflows = {
+  ...unsupported,
+  timeout: "use run.timeout, or set timeoutMs in modelSteps or toolSteps",
+  experimental_transform: "change the text in a middleware of the model, or where the job's stream is read",
+  experimental_toolApprovalSecret: "leave it out, because an approval is a question of the job",
+};
+
 function checkSettings(call: AgentCall, settings: { abortSignal?: AbortSignal }): void {
-  for (const [option, advice] of Object.entries(unsupported)) {
+  for (const [option, advice] of Object.entries(call.workflow ? unsupportedInWorkflows : unsupported)) {
     if (Reflect.get(settings, option) !== undefined) reject(`the option ${option}`, advice);
   }
+  if (call.workflow) return;
   if (settings.abortSignal && settings.abortSignal !== call.run.signal) reject("an abortSignal", timeoutAdvice);
 }
 
@@ -86,8 +102,9 @@ function durableSettings(call: AgentCall, settings: Settings): Settings {
   const tools = new DurableTools(call);
   const wrap = (model: LanguageModel) => durableModel(call, model, settings.prompt ?? settings.messages);
   return {
-    ...settings,
+    ...muteAfterAbort(call, settings),
     ...tools.settingsFor(settings),
+    ...(call.workflow && workflowSettings(call, call.workflow, settings.experimental_download)),
     model: wrap(settings.model),
     // The step retries, under its limits.
     maxRetries: 0,

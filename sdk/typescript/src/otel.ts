@@ -3,9 +3,14 @@ import * as otel from "@opentelemetry/api";
 import { HoldfastError } from "./values/errors.js";
 import type { Hooks } from "./client/hooks.js";
 import type { Observer } from "./jobs/observation.js";
+import { idempotencyKey } from "./jobs/path.js";
+import { guard } from "./workflow/loop.js";
+import { outsideWorkflow, positions, type Workflow } from "./workflow/workflow.js";
 
 const maxLabels = 16;
 const maxLabelBytes = 128;
+const adapted = new WeakSet<otel.Tracer>();
+const spanCounts = new WeakMap<Workflow, Map<string, number>>();
 
 /**
  * Returns hooks that create a span for each submission, attempt and run of a step. The trace context
@@ -35,12 +40,41 @@ export function tracing({ tracerProvider }: { tracerProvider?: otel.TracerProvid
         "holdfast.attempt": attempt,
       };
       const parent = extract(labels);
-      return observer(tracer.startSpan(`run ${kind}`, { kind: otel.SpanKind.CONSUMER, attributes }, parent), parent);
+      const span = tracer.startSpan(`run ${kind}`, { kind: otel.SpanKind.CONSUMER, attributes }, parent);
+      // Only a process with workflows has the guard. `tracer` may be a proxy from before the provider was registered.
+      if (guard.watch && span.isRecording()) adaptSpans((tracerProvider ?? otel.trace).getTracer("holdfast-sdk"));
+      return observer(span, parent);
     },
     step({ id, attempt }, name) {
       const attributes = { "messaging.message.id": id, "holdfast.attempt": attempt, "holdfast.step": name };
       return observer(tracer.startSpan(`step ${name}`, { attributes }), otel.context.active());
     },
+  };
+}
+
+/** Patches the class, so that a span of workflow code has the same ID in each replay, and ends only in a new turn. */
+function adaptSpans(tracer: otel.Tracer): void {
+  const prototype = Object.getPrototypeOf(tracer) as otel.Tracer;
+  if (adapted.has(prototype) || !Reflect.has(prototype, "startSpan")) return;
+  adapted.add(prototype);
+  const start = Reflect.get(prototype, "startSpan");
+  prototype.startSpan = function (name, options, context) {
+    const { workflow, step } = positions.getStore() ?? {};
+    if (!workflow || step) return start.call(this, name, options, context);
+    // Counting by turn and name lets a deploy add other spans.
+    const key = `work.span ${workflow.turn} ${name}`;
+    const counts = spanCounts.get(workflow) ?? new Map<string, number>();
+    const count = (counts.get(key) ?? 0) + 1;
+    spanCounts.set(workflow, counts.set(key, count));
+    const startTime = options?.startTime ?? (workflow.replaying ? Math.min(workflow.nowMs, Date.now()) : undefined);
+    const span = outsideWorkflow(() => start.call(this, name, { ...options, startTime }, context));
+    if (!span.isRecording()) return span;
+    const { key_id, lease, epoch } = workflow.job;
+    const id = idempotencyKey(key_id || lease.job_id, epoch, `${key} ${count}`);
+    span.spanContext().spanId = id.replaceAll("-", "").slice(0, 16);
+    const end = span.end.bind(span);
+    span.end = (time) => (workflow.replaying ? undefined : outsideWorkflow(() => end(time)));
+    return span;
   };
 }
 

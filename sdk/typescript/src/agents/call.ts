@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import * as ai from "ai";
 import type { Attempt } from "../engine/attempt.js";
-import { contexts, type Frame } from "../engine/context.js";
+import { contexts } from "../engine/context.js";
 import type { PlainRun } from "../engine/run.js";
 import { childPath } from "../jobs/path.js";
 import type { Run } from "../jobs/run.js";
@@ -11,6 +11,9 @@ import { follow, handled, Parked, sharedController } from "../runtime/aborts.js"
 import { codes } from "../values/codes.js";
 import { PermanentError } from "../values/errors.js";
 import { describe, errorTree } from "../values/failure.js";
+import type { Host } from "../workflow/host.js";
+import { Runner } from "../workflow/run.js";
+import type { Workflow } from "../workflow/workflow.js";
 
 export interface DurableOptions {
   /**
@@ -21,6 +24,8 @@ export interface DurableOptions {
   modelSteps?: Omit<StepOptions, "arguments">;
   /** The same for each tool call. With `recordArguments`, the console shows the tool's input. */
   toolSteps?: Omit<StepOptions, "arguments"> & { recordArguments?: boolean };
+  /** The tools that are workflow code instead of steps, and so can make durable calls. A plain job ignores it. */
+  workflowTools?: readonly string[];
   /** An output stream of the job, which gets the model's text as it arrives. */
   stream?: string;
   /**
@@ -39,8 +44,8 @@ export const upgradeAdvice = "install version 7.0.88 or later";
 const toolChoiceViolation = Reflect.get(ai, "ToolChoiceViolationError") as
   typeof ai.ToolChoiceViolationError | undefined;
 
-/** A replay has new frames, and so counts from 1. */
-const uses = new WeakMap<Frame, Map<string, number>>();
+/** A replay has a new run and new frames, and so counts from 1. */
+const uses = new WeakMap<object, Map<string, number>>();
 
 /** @internal */
 export function reject(what: string, advice: string): never {
@@ -51,15 +56,22 @@ export function reject(what: string, advice: string): never {
 export class AgentCall {
   readonly run: Run<never>;
   readonly options: DurableOptions;
-  readonly attempt: Attempt;
+  readonly attempt: Attempt | Host;
+  /** Exactly one of these two is defined. */
+  readonly workflow: Workflow | undefined;
+  readonly #plain: Attempt | undefined;
+  /** The provider is asked for a stream. */
+  readonly streams: boolean;
   /** The tool calls of the latest response, with their input as the model has written it. */
   toolCalls: readonly { toolName: string; toolCallId: string; input: string }[] = [];
-  readonly #stopped = sharedController();
+  #stopped = sharedController();
 
-  constructor(run: Run<never>, options: DurableOptions) {
+  constructor(run: Run<never>, options: DurableOptions, streams = options.stream !== undefined) {
     this.run = run;
     this.options = options;
-    this.attempt = (run as PlainRun).internals;
+    this.streams = streams;
+    if (run instanceof Runner) ({ host: this.attempt, workflow: this.workflow } = run.internals);
+    else this.attempt = this.#plain = (run as Run<never> & Pick<PlainRun, "internals">).internals;
     if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
   }
 
@@ -76,7 +88,8 @@ export class AgentCall {
   /** The loop waits for all tools, so the failure of one has to interrupt the wait of another for its approval. */
   async unlessStopped<T>(wait: () => Promise<T>): Promise<T> {
     this.signal.throwIfAborted();
-    const { context } = this.attempt;
+    if (!this.#plain) return wait();
+    const { context } = this.#plain;
     const outer = context.signal;
     const controller = follow([outer]);
     const interrupt = () => controller.abort(new DOMException("another tool call has failed", "AbortError"));
@@ -87,50 +100,59 @@ export class AgentCall {
       controller.dispose();
       this.signal.removeEventListener("abort", interrupt);
       // The question must leave the inbox even while other tools are running. After a timeout, a retry resumes it.
-      if (this.signal.aborted && !outer.aborted && !this.attempt.halted)
-        this.attempt.recordInterruptions(context.frame);
+      if (this.signal.aborted && !outer.aborted && !this.attempt.halted) this.#plain.recordInterruptions(context.frame);
       this.signal.throwIfAborted();
     }
   }
 
   /** Runs the AI SDK's loop, whose outcome counts only if nothing has stopped it. */
-  guard<T>(loop: () => PromiseLike<T>): Promise<T> {
+  guard<T>(signal: AbortSignal | undefined, loop: () => PromiseLike<T>): Promise<T> {
+    const { run, workflow } = this;
     const guarded = async () => {
+      // Aborting the block gives up all requests, tools and approvals.
+      if (workflow) this.#stopped = workflow.position.block.controller;
       try {
         return await loop();
       } catch (error) {
-        if (ai.NoObjectGeneratedError.isInstance(error) || toolChoiceViolation?.isInstance(error)) makeFinal(error);
+        makeRejectionFinal(error);
         throw error;
       } finally {
         this.signal.throwIfAborted();
       }
     };
-    return handled(guarded());
+    if (!(run instanceof Runner)) return handled(guarded());
+    return run.scope(this.#numbered(this.options.name ?? "agent"), () => run.abortable(guarded, { signal }));
   }
 
   /** Returns a name that is the same in every replay. Parallel tool calls differ in their recorded IDs. */
   nextName(role: string, toolCallId = ""): string {
-    const { frame, scope } = this.attempt.context;
     // The model chooses the ID, and some models reuse it.
     const id = /^[!-~]{0,64}$/.test(toolCallId) ? toolCallId : digestOf(toolCallId);
-    const name = `${this.options.name ?? "agent"}__${role} ${id}`.trimEnd();
-    const counts = uses.get(frame) ?? new Map<string, number>();
+    return this.#numbered(`${this.options.name ?? "agent"}__${role} ${id}`.trimEnd());
+  }
+
+  #numbered(name: string): string {
+    const owner = this.#plain?.context.frame ?? this.run;
+    const scope = (this.#plain?.context ?? this.workflow?.position)?.scope ?? "";
+    const counts = uses.get(owner) ?? new Map<string, number>();
     const path = childPath(scope, name);
     const number = (counts.get(path) ?? 0) + 1;
-    uses.set(frame, counts.set(path, number));
+    uses.set(owner, counts.set(path, number));
     return `${name} #${number}`;
   }
 
-  /** Reports whether an earlier run has made the call of this name. */
+  /** Reports whether an earlier run has made the call of this name. A workflow must not depend on that. */
   hasCalled(name: string): boolean {
-    const { context, journal } = this.attempt;
+    if (!this.#plain) return false;
+    const { context, journal } = this.#plain;
     const path = childPath(context.scope, name);
     return journal.get(path) !== undefined || context.frame.order.eventsOf(path).called !== undefined;
   }
 
   /** Stops a strict job whose replay is not the recorded conversation, and warns any other. */
   async diverge(message: string): Promise<void> {
-    const { cancellation, context, rules, warnings } = this.attempt;
+    if (!this.#plain) return; // a workflow compares only its calls
+    const { cancellation, context, rules, warnings } = this.#plain;
     // The retry of a step need not repeat its failed run, and a cleanup is never blocked.
     const retried = context.frame.parent !== undefined && rules.trace.historyOf(context.frame.path).lastRetried >= 0;
     if (!rules.strict || retried || cancellation.requested !== undefined) {
@@ -139,12 +161,13 @@ export class AgentCall {
     }
     this.attempt.fault({ code: codes.replayDiverged, message: describe(message) });
     // Like any call of an attempt that is over, this does not return.
-    await this.attempt.call(context, () => Promise.reject(new Parked()));
+    await this.#plain.call(context, () => Promise.reject(new Parked()));
   }
 }
 
-/** A replay would get the same response. As the last cause, it leaves the error as the handler expects it. */
-function makeFinal(error: Error): void {
+/** @internal A replay would get the same response. As the last cause, it leaves the error as the handler expects it. */
+export function makeRejectionFinal(error: unknown): void {
+  if (!ai.NoObjectGeneratedError.isInstance(error) && !toolChoiceViolation?.isInstance(error)) return;
   const last = errorTree(error).findLast((each) => each instanceof Error && each.cause === undefined);
   if (last instanceof Error) last.cause = new PermanentError(error.name, error.message);
 }

@@ -1,5 +1,5 @@
 // Makes each model request of the AI SDK a step.
-import { type LanguageModel, type ModelMessage, wrapLanguageModel } from "ai";
+import { type LanguageModel, type ModelMessage, simulateStreamingMiddleware, wrapLanguageModel } from "ai";
 import { needsOf } from "../jobs/permits.js";
 import type { Step, StepOptions } from "../jobs/steps.js";
 import type { Stream } from "../jobs/streams.js";
@@ -30,6 +30,7 @@ const bytesPerToken = 4;
 const fileTokens = 1500;
 const defaultOutputTokens = 1024;
 
+const recordedStream = simulateStreamingMiddleware();
 const durableModels = new WeakSet<Model>();
 const modelsWithFinishReasons = new Set<string>();
 
@@ -38,13 +39,14 @@ export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prom
   if (typeof model === "string") reject(`the model ID "${model}"`, "pass a provider's model, such as gateway(id)");
   // `prepareStep` may return the model that it was given.
   if (durableModels.has(model as Model)) return model as Model;
-  const durable = wrapLanguageModel({
+  const recording = wrapLanguageModel({
     model,
     middleware: {
       specificationVersion: "v4",
       wrapGenerate: ({ model, params }) => record(call, model, params, digestOf(latestUserContent(prompt))),
     },
   });
+  const durable = call.workflow ? wrapLanguageModel({ model: recording, middleware: recordedStream }) : recording;
   if ((durable.specificationVersion as string) !== "v4") reject("this version of the package ai", upgradeAdvice);
   durableModels.add(durable);
   return durable;
@@ -68,6 +70,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
     if (inputTokens.total || outputTokens.total) run.reportUsage(units(inputTokens.total, outputTokens.total));
     // The request repeats the conversation, and headers can hold cookies.
     const metadata = { ...response.response, headers: undefined, body: undefined };
+    if (call.workflow) metadata.timestamp ??= new Date(); // or the AI SDK would read the clock in each replay
     const stored = pack({ ...response, request: undefined, response: metadata });
     return { response: stored, prompt, unknownTools: unknownToolsIn(response, request) };
   };
@@ -91,7 +94,8 @@ async function requestOnce(call: AgentCall, model: Model, request: Request, opti
   const { run } = call;
   const { stream } = call.options;
   try {
-    return await (stream === undefined ? model.doGenerate(request) : streamInto(run.stream(stream), model, request));
+    const out = stream === undefined ? undefined : run.stream(stream);
+    return await (call.streams ? streamInto(out, model, request) : model.doGenerate(request));
   } catch (thrown) {
     const isEarly = thrown instanceof ErrorBeforeOutput;
     const cause = isEarly ? thrown.cause : thrown;
@@ -108,7 +112,7 @@ async function requestOnce(call: AgentCall, model: Model, request: Request, opti
 class ErrorBeforeOutput extends Error {}
 
 /** Writes the text as it arrives, and returns what `doGenerate` would have, so that both have the same record. */
-async function streamInto(out: Stream, model: Model, request: Request): Promise<Response> {
+async function streamInto(out: Stream | undefined, model: Model, request: Request): Promise<Response> {
   const collected: Pick<Response, "content" | "warnings" | "response"> = { content: [], warnings: [] };
   const blocks = new Map<string, Block>();
   let finish: Pick<Response, "finishReason" | "usage" | "providerMetadata"> | undefined;
@@ -131,7 +135,7 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         block.providerMetadata = part.providerMetadata ?? block.providerMetadata;
         if ("delta" in part) block.text += part.delta;
         if ("citations" in part && block.type === "text") block.citations = part.citations;
-        if (part.type === "text-delta") await out.write(part.delta);
+        if (part.type === "text-delta") await out?.write(part.delta);
         if (part.type.endsWith("end")) blocks.delete(key);
         break;
       }
@@ -161,9 +165,9 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
 }
 
 /** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */
-function checkEnd({ attempt, options, run }: AgentCall, model: string, reason: Response["finishReason"]): void {
+function checkEnd({ attempt, run, streams }: AgentCall, model: string, reason: Response["finishReason"]): void {
   // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
-  const standIns = options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
+  const standIns = streams ? ["interrupted", "other"] : ["interrupted"];
   if (reason.raw || !standIns.includes(reason.unified)) {
     modelsWithFinishReasons.add(model);
     return;

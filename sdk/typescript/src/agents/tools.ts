@@ -15,6 +15,7 @@ import { codes } from "../values/codes.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "../values/errors.js";
 import { describe, errorTree } from "../values/failure.js";
 import { changeOf } from "../values/round-trip.js";
+import { runningSteps } from "../workflow/execution.js";
 import { type AgentCall, reject } from "./call.js";
 import { jsonOf, pack, unpack } from "./values.js";
 
@@ -100,10 +101,14 @@ export class DurableTools {
       });
       // eslint-disable-next-line @typescript-eslint/only-throw-error -- the model gets a string unchanged
       if ("error" in outcome) throw outcome.error;
-      return unpack(outcome.output);
+      return this.#isWorkflowCode(name) ? outcome.output : unpack(outcome.output);
     };
     // eslint-disable-next-line @typescript-eslint/no-deprecated
     return { ...tool, needsApproval, execute };
+  }
+
+  #isWorkflowCode(name: string): boolean {
+    return Boolean(this.#call.workflow && this.#call.options.workflowTools?.includes(name));
   }
 
   async #settle(name: string, tool: Tool, input: unknown, options: Options): Promise<Outcome> {
@@ -127,28 +132,32 @@ export class DurableTools {
     }
     const { recordArguments, ...toolSteps } = call.options.toolSteps ?? {};
     const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
-    const execute = async (running: Step) => {
-      const outcome = await invoke(running, (tool.execute as Execute).bind(tool), input, options);
+    const execute = async (running?: Step) => {
+      const { signal } = running ?? call;
+      const outcome = await invoke(running, tool, input, { ...options, abortSignal: signal });
       if ("thrown" in outcome) {
         this.#reportError(running, name, outcome.thrown);
         return { error: describe(textOf(outcome.thrown)) };
       }
+      if (!running) return outcome;
+      const givenUp = call.workflow && call.signal.aborted;
       // The tool may have caught the abort, or may have finished its work, which must then not be repeated.
-      if (running.signal.aborted && call.attempt.recording) {
+      if (signal.aborted && call.attempt.recording && !givenUp) {
         const message = `tool "${name}" returned after its abortSignal was aborted, and that output is final`;
         call.attempt.warnings.add(codes.abortIgnored, `${message}: throw instead if its work is not done`);
       }
       return { output: this.#packOutput(name, tool, outcome.output) };
     };
+    if (this.#isWorkflowCode(name)) return call.run.scope(step, execute);
     const outcome: unknown = await call.run.step(step, execute, stepOptions);
     return outcome as Outcome;
   }
 
   /** The step succeeds, so nothing else would show where its tool has failed. */
-  #reportError(step: Step, name: string, error: unknown): void {
-    const { attempt } = this.#call;
-    attempt.warn("tool failed; its model gets the error", { tool: name, error });
-    const frame = stepFrames.get(step);
+  #reportError(step: Step | undefined, name: string, error: unknown): void {
+    const { attempt, run } = this.#call;
+    if (step || !run.replaying) attempt.warn("tool failed; its model gets the error", { tool: name, error });
+    const frame = step && (stepFrames.get(step) ?? runningSteps.get(step));
     if (frame && attempt.host.tracebacks && attempt.job.traceback_hint)
       frame.hints = { traceback: tracebackOf(error) ?? describe(error) };
   }
@@ -201,22 +210,21 @@ export class DurableTools {
 }
 
 async function invoke(
-  step: Step,
-  execute: Execute,
+  step: Step | undefined,
+  tool: Tool,
   input: unknown,
-  given: Options,
+  options: Options,
 ): Promise<{ output: unknown } | { thrown: unknown }> {
-  const options = { ...given, abortSignal: step.signal };
-  steps.set(options, step);
+  if (step) steps.set(options, step);
   let output: unknown;
   try {
-    output = await execute(input, options);
+    output = await (tool.execute as Execute)(input, options);
     // The last value of a generator is its output, and the others are preliminary.
     if (isAsyncIterable(output)) for await (const latest of output) output = latest;
   } catch (error) {
     // The error of an inner call may have a cause that is only meant for a handler.
     const errors = AISDKError.isInstance(error) ? [] : errorTree(error);
-    if (step.signal.aborted || errors.some(isForTheStep)) throw error;
+    if (options.abortSignal?.aborted || errors.some(isForTheStep)) throw error;
     return { thrown: error };
   }
   return { output };

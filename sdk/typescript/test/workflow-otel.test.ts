@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { context, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { tracing } from "holdfast-sdk/otel";
+import { Fixture, sharedNode, suspended } from "./helpers.js";
+
+const node = sharedNode();
+context.setGlobalContextManager(new AsyncLocalStorageContextManager());
+
+test("the spans of workflow code are exported once, and keep their IDs across a suspension", async (t) => {
+  // Both of these precede the provider.
+  const f = new Fixture(t, [node()], [tracing()]);
+  const tracer = trace.getTracer("library");
+  const exporter = new InMemorySpanExporter();
+  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  const job = f.app.workflow(f.kind, (run) =>
+    tracer.startActiveSpan("order", async (span) => {
+      tracer.startSpan("check").end();
+      tracer.startSpan("check").end();
+      await run.step("pay", () => tracer.startSpan("query").end());
+      await run.waitFor("go");
+      await run.step("ship", () => null);
+      span.end();
+    }),
+  );
+  const stop = f.work();
+  const { id } = await job.submit(null);
+  await suspended(f.node, id);
+  const suspendedAt = Date.now();
+  await f.app.signal(id, "go");
+  await job.result(id);
+  await stop();
+
+  const spans = exporter.getFinishedSpans();
+  const names = new Map(spans.map((span) => [span.spanContext().spanId, span.name.replace(f.kind, "job")]));
+  assert.equal(names.size, spans.length);
+  const inner = spans.filter(({ name }) => !name.includes(f.kind));
+  assert.deepEqual(
+    inner.map((span) => [names.get(span.parentSpanContext?.spanId ?? ""), span.name].join(" > ")),
+    ["order > check", "order > check", "step pay > query", "order > step pay", "order > step ship", "run job > order"],
+  );
+  const [seconds = NaN, nanoseconds = NaN] = inner.at(-1)?.startTime ?? [];
+  assert.ok(seconds * 1000 + nanoseconds / 1e6 < suspendedAt);
+});
