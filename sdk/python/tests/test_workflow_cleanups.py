@@ -179,3 +179,43 @@ def test_a_cleanup_can_await_a_shielded_task(app, kind, start, step, effects):
     app.sync.signal(submitted, "paid", True)
     failure(app, submitted)
     assert effects == ["refund"]
+
+
+def test_a_task_can_use_its_children_to_clean_up_at_the_end(app, kind, result, step, effects):
+    @app.workflow(kind, attempts=1)
+    async def job(run, _):
+        async def consume(queue):
+            while True:
+                await step(run, await queue.get())
+                queue.task_done()
+
+        async def produce(queue):
+            consumer = asyncio.create_task(consume(queue))
+            try:
+                await forever()
+            finally:
+                queue.put_nowait("flush")
+                await queue.join()
+                consumer.cancel()
+
+        await asyncio.wait([asyncio.create_task(produce(asyncio.Queue()))], timeout=0.001)
+
+    result(job)
+    assert effects == ["flush"]
+
+
+@pytest.mark.filterwarnings("ignore")
+def test_a_failed_workflow_warns_of_an_undo_without_await(cluster, app, kind, start):
+    @app.workflow(kind)
+    async def job(run, _):
+        try:
+            await run.step("pay", decline)
+        finally:
+            run.step("refund", decline)
+            run.map("releases", [], decline, limit=1)
+
+    submitted = start(job)
+    failure(app, submitted)
+    refund, releases = warnings_of(cluster, submitted)
+    assert "'refund' was dropped" in refund
+    assert "'releases' was dropped" in releases

@@ -1,6 +1,7 @@
 """Workflows against a real node: calls, timeouts, cancellation and endings."""
 
 import asyncio
+import functools
 import inspect
 import logging
 import threading
@@ -174,7 +175,8 @@ def test_questions(app, kind, start):
     assert app.sync.result(start(job), timeout=20) is True
 
 
-def test_a_step_is_retried_with_the_arguments_of_its_call(app, kind, result, effects):
+@pytest.mark.parametrize("bound", [False, True], ids=["positional", "in a partial"])
+def test_a_step_is_retried_with_the_arguments_of_its_call(app, kind, result, effects, bound):
     async def send(batch):
         effects.append(batch.pop())
         if len(effects) == 1:
@@ -183,7 +185,8 @@ def test_a_step_is_retried_with_the_arguments_of_its_call(app, kind, result, eff
     @app.workflow(kind)
     async def job(run, _):
         batch = [1]
-        sending = asyncio.create_task(run.step("send", send, batch, timeout=0.01, backoff=FAST))
+        call = [functools.partial(send, batch=batch)] if bound else [send, batch]
+        sending = asyncio.create_task(run.step("send", *call, timeout=0.01, backoff=FAST))
         batch.append(2)
         await sending
 

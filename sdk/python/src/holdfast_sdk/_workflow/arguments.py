@@ -10,6 +10,7 @@ import hashlib
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from typing import Any
 from uuid import UUID
 
@@ -69,11 +70,23 @@ def copy_of(args: tuple[object, ...]) -> tuple[object, ...]:
         return args
 
 
+def bound_to(function: object) -> tuple[Any, ...]:
+    """A partial is the way to give a step keyword arguments, so its arguments count too."""
+    return (function.args, function.keywords) if type(function) is partial else ()
+
+
+def copy_bound(function: Any) -> Any:
+    bound: tuple[Any, ...] = copy_of(bound_to(function))
+    return partial(function.func, *bound[0], **bound[1]) if bound else function
+
+
 def _copy(value: Any) -> Any:
     if type(value) in _LITERALS:
         return value
     if type(value) in (list, tuple):
         return type(value)(map(_copy, value))
+    if type(value) is partial:
+        return copy_bound(value)
     if type(value) is dict:
         return {key: _copy(item) for key, item in value.items()}
     others: list[object] = []

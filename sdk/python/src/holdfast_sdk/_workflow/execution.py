@@ -28,7 +28,7 @@ from .._runtime.signals import broke_pool, raised_by_signal
 from .._runtime.threads import in_thread, is_async
 from .._values.codec import Message, seconds, shape_for
 from .._values.iterators import drain
-from .arguments import copy_of
+from .arguments import copy_bound, copy_of
 from .calls import Call
 from .host import Host
 from .values import step_result
@@ -150,7 +150,7 @@ class Execution:
         return step_result(self._workflow, self.call, value)
 
     async def _call_in_time(self) -> Any:
-        function, args = self._body.function, copy_of(self._body.args)
+        function, args = copy_bound(self._body.function), copy_of(self._body.args)
         if self.call.type == "question":
             args = (self._host.journal.calls[self.call.path]["number"],)
         if self._row:

@@ -89,7 +89,6 @@ class Map:
         self._where = where._replace(scope=workflow.claim(where, name, is_scope=True))
         self._workflow = workflow
         self._function = function
-        self._context = contextvars.copy_context()
         self._unstarted = iter(enumerate(items))
         self._results: list[Any] = [None] * len(items)
         self._errors: dict[int, BaseException] = {}
@@ -97,6 +96,7 @@ class Map:
 
     async def run(self, limit: int) -> list[Any]:
         workflow = self._workflow
+        self._context = contextvars.copy_context()
         slots = Slots(workflow.loop, limit, self._where.item, self._start)
         workflow.maps.append(slots)
         try:

@@ -33,7 +33,7 @@ from .._runtime.blocks import contextmanager
 from .._sql.backend import Backend
 from .._values.codec import Duration, Message, adapter_for, dumps, encode, milliseconds, seconds
 from . import groups, values
-from .arguments import copy_of, digest_of
+from .arguments import bound_to, copy_bound, copy_of, digest_of
 from .calls import Body, Call
 from .groups import WorkflowFuture
 from .host import Host
@@ -54,7 +54,7 @@ class _Eager(functools.partial[Any]):
     workflow: Workflow
 
     def __call__(self, /, *args: object, **options: object) -> Any:
-        coroutine = self.func(*args[:2], *copy_of(args[2:]), **options)
+        coroutine = self.func(*map(copy_bound, args[:2]), *copy_of(args[2:]), **options)
         self.workflow.coroutines.append((args[0] if args else options["name"], coroutine))
         return coroutine
 
@@ -72,7 +72,7 @@ class WorkflowRun:
         self._workflow = workflow
         self._writer = Writer()
         self._sizes: dict[str, int] = {}
-        for name in ("step", "_sql_step", "sleep", "wait_for", "ask"):
+        for name in ("step", "_sql_step", "sleep", "wait_for", "ask", "should_continue_as_new"):
             method = vars(self)[name] = _Eager(getattr(self, name))
             method.workflow = workflow
 
@@ -189,7 +189,7 @@ class WorkflowRun:
         if options.get("attempts") == math.inf:
             options = {**options, "attempts": 0}
         call = self._workflow.make("step", name, returns)
-        call.digest = digest_of(args) if body.has_digest else ""
+        call.digest = digest_of(args + bound_to(function)) if body.has_digest else ""
         args = () if self._host.journal.done(call.path) else args
         call.body = Body(function, args, options, needs, body.backend, body.hints)
         return await self._outcome(call)
@@ -321,17 +321,19 @@ class WorkflowRun:
     async def settle(self, futures: Iterable[WorkflowFuture]) -> list[Any]:
         return await groups.join(self._workflow, futures, settle=True)
 
-    async def map(
+    def map(
         self,
         name: str,
         items: Iterable[Any],
         function: Callable[[Any], Awaitable[Any]],
         *,
         limit: int,
-    ) -> list[Any]:
+    ) -> Awaitable[list[Any]]:
         if limit < 1:
             raise ValueError(f"limit must be at least 1, got {limit}")
-        return await groups.Map(self._workflow, name, list(items), function).run(limit)
+        coroutine = groups.Map(self._workflow, name, list(items), function).run(limit)
+        self._workflow.coroutines.append((name, coroutine))
+        return coroutine
 
     # Starting over.
 

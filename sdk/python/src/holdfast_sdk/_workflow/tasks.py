@@ -63,18 +63,21 @@ class Task(asyncio.Task[Any]):
         self._workflow_loop = loop
         self._cancels: defaultdict[tuple[Cleanup, ...], int] = defaultdict(int)
         """Counts the requests by the task's blocks in which they were made."""
-        self.started_in = cleanups.get()
         self.cleanups: list[Cleanup] = []
         """The blocks that the task itself has open, outermost first."""
         self._ending = False
-        self.helps: Task | None = None
-        """The task that was being canceled when it started this one, directly or not."""
-        if isinstance(creator := asyncio.current_task(loop), Task):
-            self.helps = creator if creator._cancels[()] else creator.helps
+        self._creator = asyncio.current_task(loop)
         super().__init__(coroutine, loop=loop, **options)
 
     def __hash__(self) -> int:
         return self._number
+
+    def has_parent(self, root: Task) -> bool:
+        """Reports whether a task that has started it, directly or not, is still running."""
+        creator = self._creator
+        while isinstance(creator, Task) and creator.done():
+            creator = creator._creator
+        return creator is not None and creator is not root
 
     def end(self) -> None:
         """Cancels the task, but not while it cleans up after an earlier cancellation."""

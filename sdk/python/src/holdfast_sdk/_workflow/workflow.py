@@ -25,7 +25,6 @@ from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
 from .loop import SLEEP, Loop, running
-from .tasks import Task
 
 _MAX_CANCELS = 100
 
@@ -112,25 +111,29 @@ class Workflow:
     async def _main(self, function: Callable[[], Awaitable[object]]) -> None:
         try:
             self.value = await function()
-            self._warn_of_dropped_calls()
         except BaseException as error:
             if isinstance(error, GeneratorExit) or raised_by_signal(error):
                 raise
             self.error = error
         self.ended_at = self.loop.turn
         if not self.retries and not self.loop.closed:
+            self._warn_of_dropped_calls()  # a task that is canceled closes its coroutine
             await self._end_other_tasks()
+            self._warn_of_dropped_calls()
         self.done = True
 
     def _warn_of_dropped_calls(self) -> None:
         for name, coroutine in self.coroutines:
             if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
-                message = f"{name!r} was dropped, because the workflow has returned: await the call"
+                message = f"{name!r} was dropped, because the workflow has ended: await the call"
                 self.warn(codes.STEP_DROPPED, message)
 
     async def _end_other_tasks(self) -> None:
         while others := [task for task in self.loop.tasks if task is not self._root]:
-            ending = self._without_cleanups(others) or others
+            # A task may need its children, or the task that it is awaiting, for its cleanup.
+            awaited = {task._fut_waiter for task in others if task.cleanups}  # type: ignore[attr-defined]
+            orphans = [task for task in others if not task.has_parent(self._root)]
+            ending = [task for task in orphans if task not in awaited] or others
             for task in ending:
                 task.end()
             while any(task in self.loop.tasks for task in ending):
@@ -139,15 +142,6 @@ class Workflow:
         while self.loop.generators:
             with contextlib.suppress(Exception):
                 await self.loop.generators.pop().aclose()
-
-    def _without_cleanups(self, tasks: list[Task]) -> list[Task]:
-        """The tasks that a cleanup has started, or is awaiting, are left to that cleanup."""
-        spared = {task._fut_waiter for task in tasks if task.cleanups}  # type: ignore[attr-defined]
-        for task in tasks:
-            helps = task.helps is not self._root and task.helps in self.loop.tasks
-            if helps or any(block.open for block in task.started_in):
-                spared.add(task)
-        return [task for task in tasks if task not in spared]
 
     @property
     def continues_as_new(self) -> bool:
@@ -204,6 +198,7 @@ class Workflow:
 
     def deliver(self, call: Call, outcome: Message) -> None:
         call.outcome = outcome
+        call.body = call.body and call.body._replace(args=())  # they may be large
         call.turn = self.loop.turn
         for waiter in call.waiters:
             waiter.remaining -= 1
