@@ -38,16 +38,51 @@ test("a job", async () => {
 }, 60_000);
 `;
 
-test("Jest runs a job without any configuration", async (t) => {
+const fakeTimersTest = (runner: string) => `
+test("a workflow under fake timers", async () => {
+  ${runner}.useFakeTimers();
+  const app = new Holdfast();
+  const job = app.workflow("nap", async (run) => {
+    console.log("napping");
+    await run.step("write", () => run.stream("out").write("text"));
+    await Promise.race([run.waitFor("never"), run.sleep("nap", 86_400_000)]);
+    return run.timeout("short", 1, () => run.waitFor("other")).catch((error) => error.name);
+  });
+  const cluster = await startCluster({ timeSkipping: true });
+  try {
+    cluster.work(app);
+    expect(await job.result((await job.submit(null)).id)).toBe("TimeoutError");
+  } finally {
+    await cluster.stop();
+  }
+}, 60_000);
+`;
+
+const vitestImports = `
+import { Holdfast } from "holdfast-sdk";
+import { startCluster } from "holdfast-sdk/testing";
+`;
+
+test("Vitest runs a workflow under fake timers", async (t) => {
+  const directory = await temporaryDirectory(t);
+  await installInto(join(directory, "node_modules/holdfast-sdk"));
+  await writeFile(join(directory, "job.test.mjs"), vitestImports + fakeTimersTest("vi"));
+  const args = [join(require.resolve("vitest/package.json"), "../vitest.mjs"), "run", "--globals"];
+  const env = { PATH: process.env.PATH, HOLDFAST_BIN: process.env.HOLDFAST_BIN, NO_COLOR: "1" };
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: directory, env });
+  assert.match(stdout, /Tests +1 passed/);
+});
+
+test("Jest runs a job without any configuration, and a workflow under fake timers", async (t) => {
   const directory = await temporaryDirectory(t);
   // Jest transforms whatever is outside of node_modules, so a link would not do.
   await installInto(join(directory, "node_modules/holdfast-sdk"));
   await writeFile(join(directory, "package.json"), "{}");
-  await writeFile(join(directory, "job.test.js"), jestTest);
+  await writeFile(join(directory, "job.test.js"), jestTest + fakeTimersTest("jest"));
   const args = [require.resolve("jest/bin/jest"), "--no-watchman", `--cacheDirectory=${join(directory, "cache")}`];
   const env = { PATH: process.env.PATH, HOLDFAST_BIN: process.env.HOLDFAST_BIN };
   const { stderr } = await promisify(execFile)(process.execPath, args, { cwd: directory, env });
-  assert.match(stderr, /Tests: +1 passed, 1 total/);
+  assert.match(stderr, /Tests: +2 passed, 2 total/);
 });
 
 async function installInto(directory: string): Promise<void> {

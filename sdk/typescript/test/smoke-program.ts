@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createRequire } from "node:module";
+import { connect } from "node:net";
 import { Holdfast, PermanentError, type Run } from "holdfast-sdk";
 import { startCluster } from "holdfast-sdk/testing";
 
@@ -118,6 +119,44 @@ async function runJobs(): Promise<void> {
   await assert.rejects(app.work({ leaseTtlMs: 1000 }), /at least 2000 on (Bun|Deno)/);
 }
 
+async function runWorkflows(): Promise<void> {
+  let undone = 0;
+  const trip = app.workflow("trip", async (run) => {
+    const failing = Promise.reject(new Error("the branch fails before it is awaited"));
+    await Promise.race([run.waitFor("lost"), run.sleep("nap", 60_000)]);
+    await failing.catch(() => undefined);
+    try {
+      await run.timeout("confirm", 60_000, () => run.waitFor("never"));
+    } finally {
+      await run.cleanup(() => run.step("undo", () => ++undone));
+    }
+  });
+  if (process.versions.deno?.startsWith("2.5.")) return assert.rejects(app.work(), /need Deno 2\.9/);
+  const cluster = await startCluster({ timeSkipping: true });
+  const { hostname, port, href } = new URL(cluster.nodes[0] ?? "");
+  const mistakes: Record<string, () => unknown> = {
+    "a native timer": () => pause(1, ""),
+    fetch: () => fetch(href),
+    "AbortSignal.timeout": () => AbortSignal.timeout(1),
+    "a database or network connection": () => connect(Number(port), hostname).destroy(),
+  };
+  const mistaken = app.workflow("mistaken", async (_, name: string) => {
+    await mistakes[name]?.();
+  });
+  try {
+    cluster.work(app);
+    await assert.rejects(trip.result((await trip.submit(null)).id), { code: "workflow_timeout" });
+    assert.deepEqual([undone, warnings], [1, ["job attempt failed"]]);
+    for (const name of Object.keys(mistakes)) {
+      let job = await mistaken.submit(name);
+      while (job.state === "running" && !job.error) job = await app.get(job.id);
+      assert.match(job.error?.message ?? "", new RegExp(`cannot use ${name}, at .*smoke-program`));
+    }
+  } finally {
+    await cluster.stop();
+  }
+}
+
 async function shutDown(): Promise<void> {
   const job = app.job("draining", { version: 1 }, async () => {
     const terminated = once(process, "SIGTERM");
@@ -143,6 +182,7 @@ async function catchUnhandled(): Promise<void> {
 
 const modes: Record<string, () => Promise<void>> = {
   jobs: runJobs,
+  workflows: runWorkflows,
   shutdown: shutDown,
   rejection: rejectUnhandled,
   caught: catchUnhandled,

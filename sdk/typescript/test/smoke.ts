@@ -30,6 +30,11 @@ test("every entry point loads, and jobs run with and without a version", limit, 
   assert.equal(code, 0, errors);
 });
 
+test("a workflow replays, and its mistakes are detected", limit, async (t) => {
+  const { code, errors } = await start(t, "workflows").ended;
+  assert.equal(code, 0, errors);
+});
+
 test("SIGTERM shuts a worker down gracefully", limit, async (t) => {
   const { child, ended } = start(t, "shutdown", await startNode(t));
   const lines = [];

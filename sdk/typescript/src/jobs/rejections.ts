@@ -60,7 +60,8 @@ export function excuseRejections(excuse: Excuse): void {
 /** Without a listener, Bun and Deno end the process and never call `process.emit`. */
 function listen(owners: Filter["owners"]): Excuse[] {
   const excuses: Excuse[] = [];
-  process.on("rejectionHandled", (promise) => absorbs(owners, "rejectionHandled", [promise]));
+  // Deno passes the reason before the promise.
+  process.on("rejectionHandled", (...args: unknown[]) => absorbs(owners, "rejectionHandled", args.slice(-1)));
   process.on("unhandledRejection", (reason, promise) => {
     if (excuses.some((excuse) => excuse(reason)) || absorbs(owners, "unhandledRejection", [reason, promise])) return;
     if (process.listenerCount("unhandledRejection") > 1) return;

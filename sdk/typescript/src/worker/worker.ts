@@ -141,6 +141,9 @@ export class Worker {
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size + workflows.size === 0)
       throw new TypeError("a worker needs at least one job kind with a handler");
+    // Deno 2.5 runs ticks only after all immediates, and so after the turn to which they belong.
+    if (workflows.size > 0 && /^2\.[0-8]\./.test(process.versions.deno ?? ""))
+      throw new TypeError("workflows need Deno 2.9 or later: upgrade, or use app.job");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
     if (leaseMs < minLeaseTtlMs)
       throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs} on ${runtime}, got ${leaseMs}`);

@@ -24,6 +24,8 @@ export async function outcomeOf(host: Host, replay: Replay, writes: Writes): Pro
     const isExplained = how !== "threw" || workflow.cancelReason !== undefined || inputsOf(value).length > 0;
     return isExplained ? release : { failure: finalFailure(host, value) };
   }
+  // Bun and Deno report only later that the last turn has handled an error.
+  if (workflow.unhandled.size > 0) await workflow.takeTurn(() => undefined);
   warnOfLostErrors(host, workflow);
   const succeeded = how !== "threw" && workflow.cancelReason === undefined;
   const success = succeeded ? await successOf(host, workflow) : undefined;

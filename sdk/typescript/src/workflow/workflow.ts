@@ -202,7 +202,7 @@ export class Workflow implements ValueChecker {
     if (position.step) {
       position.step.madeCall = true;
       // The failure is final, because a retry would repeat the step's effects.
-      const advice = "make the call in the workflow, where run.scope groups calls";
+      const advice = "make the call in the workflow, where run.scope groups calls. List an AI tool in workflowTools";
       this.reject(`"${name}" is called inside a step`, advice, undefined, codes.invalidStep);
       throw own(new Parked("a step cannot make durable calls"));
     }
