@@ -1,6 +1,7 @@
 // The TypeScript code of docs/guides/agents.md. Its model is a fake, which needs no network.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { isStepCount, simulateStreamingMiddleware, tool, wrapLanguageModel } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
 import { Holdfast } from "holdfast-sdk";
@@ -11,6 +12,11 @@ import { suspended } from "./waiting.js";
 
 const app = new Holdfast();
 const refunds: string[] = [];
+const replies = new Map<string, string>();
+
+function saveReply(id: string, text: string): void {
+  replies.set(id, text);
+}
 
 function payBack(order: string, idempotencyKey: string): string {
   refunds.push(idempotencyKey);
@@ -18,11 +24,12 @@ function payBack(order: string, idempotencyKey: string): string {
 }
 
 const fake = new MockLanguageModelV4({
-  doGenerate: ({ prompt, tools }) =>
-    Promise.resolve({
+  doGenerate: async ({ prompt, tools, abortSignal }) => {
+    if (JSON.stringify(prompt).includes("Take your time")) await setTimeout(60_000, null, { signal: abortSignal });
+    return {
       content: [
-        tools?.length && prompt.length === 1
-          ? { type: "tool-call", toolCallId: "1", toolName: "refund", input: '{"order": "17"}' }
+        tools?.[0] && prompt.length === 1
+          ? { type: "tool-call", toolCallId: "1", toolName: tools[0].name, input: '{"order": "17", "topic": "buses"}' }
           : { type: "text", text: "Done." },
       ],
       finishReason: { unified: "stop", raw: "stop" },
@@ -31,7 +38,8 @@ const fake = new MockLanguageModelV4({
         outputTokens: { total: 3, text: 3, reasoning: 0 },
       },
       warnings: [],
-    }),
+    };
+  },
 });
 const model = wrapLanguageModel({ model: fake, middleware: simulateStreamingMiddleware() });
 
@@ -41,7 +49,7 @@ const refund = tool({
   execute: ({ order }, options) => payBack(order, stepOf(options).idempotencyKey),
 });
 
-const support = app.job("support", { version: 1 }, async (run, request: string) => {
+const support = app.workflow("support", async (run, request: string) => {
   const ai = durable(run, { stream: "answer", approvalTimeoutMs: 3 * 24 * 3_600_000 });
   const result = await ai.generateText({
     model,
@@ -55,9 +63,31 @@ const support = app.job("support", { version: 1 }, async (run, request: string) 
 // endregion
 
 // region limits
-const research = app.job("research", { version: 1, budget: { tokens: 100_000 } }, async (run, topic: string) => {
+const research = app.workflow("research", { budget: { tokens: 100_000 } }, async (run, topic: string) => {
   const ai = durable(run, { modelSteps: { limitKeys: ["openai"], timeoutMs: 120_000 } });
   return (await ai.generateText({ model, prompt: topic })).text;
+});
+// endregion
+
+// region stop
+const reply = app.workflow("reply", async (run, prompt: string) => {
+  const stop = new AbortController();
+  const result = durable(run, { stream: "answer" }).streamText({ model, prompt, abortSignal: stop.signal });
+  const stopped = run.waitFor("stop").then(() => "Stopped.");
+  const text = await Promise.race([result.text, stopped]);
+  stop.abort();
+  await run.step("save", () => saveReply(run.id, text));
+});
+// endregion
+
+// region workflow-tool
+const edit = app.workflow("edit", async (run, prompt: string) => {
+  const lookInto = tool({
+    inputSchema: z.object({ topic: z.string() }),
+    execute: async ({ topic }) => await run.spawn("research", research, topic),
+  });
+  const ai = durable(run, { workflowTools: ["lookInto"] });
+  return (await ai.generateText({ model, prompt, tools: { lookInto }, stopWhen: isStepCount(10) })).text;
 });
 // endregion
 
@@ -73,6 +103,20 @@ test("an agent refunds once after its approval", async () => {
   let streamed = "";
   for await (const { text } of app.follow(id, "answer")) streamed += text;
   assert.equal(streamed, "Done.");
+});
+
+test("a reply is saved, unless it is stopped", async () => {
+  const { id } = await reply.submit("Hello");
+  await reply.result(id);
+  assert.equal(replies.get(id), "Done.");
+  const stopped = await reply.submit("Take your time.");
+  await app.signal(stopped.id, "stop");
+  await reply.result(stopped.id);
+  assert.equal(replies.get(stopped.id), "Stopped.");
+});
+
+test("a tool waits for a child", async () => {
+  assert.equal(await edit.result((await edit.submit("Write about buses.")).id), "Done.");
 });
 
 test("a budget limits an agent", async () => {
