@@ -47,8 +47,8 @@ const (
 	// an agent another prompt, or had no time to wait for a native timer, or that a workflow made
 	// other calls or passed other arguments than its journal has.
 	FailureReplayDiverged = "replay_diverged"
-	// FailureNotDeterministic means that the code of a workflow did I/O, started a thread, was woken
-	// from outside, or can never be woken.
+	// FailureNotDeterministic means that the code of a workflow did I/O, started a thread or native
+	// timer, was woken from outside, or can never be woken.
 	FailureNotDeterministic = "not_deterministic"
 	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
 	FailureReplayRestarted = "replay_restarted"

@@ -4,8 +4,8 @@ import { Holdfast, PermanentError } from "holdfast-sdk";
 
 const app = new Holdfast();
 
-// The version makes replays strict: see docs/guides/replay.md.
-const order = app.job("order", { version: 1 }, async (run, { total }: { total: number }) => {
+// A workflow does its I/O in steps: see docs/guides/workflows.md.
+const order = app.workflow("order", async (run, { total }: { total: number }) => {
   const payment = await run.step("charge", ({ idempotencyKey }) => charge(total, idempotencyKey));
   // The job holds no worker while it waits, and it does not charge again when it resumes.
   const approved = await run.waitFor<boolean>("approve", { timeoutMs: 3 * 24 * 3600 * 1000 });

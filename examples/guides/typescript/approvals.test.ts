@@ -14,7 +14,7 @@ const app = new Holdfast();
 const pay = (refund: Refund) => `refunded ${refund.cents}`;
 
 // region ask
-const processRefund = app.job("refund", { version: 1 }, async (run, refund: Refund) => {
+const processRefund = app.workflow("refund", async (run, refund: Refund) => {
   try {
     const approved = await run.ask("approve", {
       schema: Boolean,

@@ -19,7 +19,7 @@ function draft(run: Run, name: string, prompt: string): Promise<string> {
 }
 // endregion
 
-const research = app.job("research", { version: 1 }, async (run, topic: string) => {
+const research = app.workflow("research", async (run, topic: string) => {
   // region exhausted
   const drafts = [];
   try {

@@ -12,13 +12,13 @@ const release = (room: string) => reserved.delete(room);
 const search = app.job("search", { version: 1 }, (run, query: string) => `${query}.html`);
 
 // region fan-out
-const research = app.job("research", { version: 1 }, (run, queries: string[]) => {
+const research = app.workflow("research", (run, queries: string[]) => {
   const searches = queries.map((query, i) => run.spawn(`search ${i}`, search, query));
   return run.all(searches);
 });
 // endregion
 
-const lookup = app.job("lookup", { version: 1 }, async (run, query: string) => {
+const lookup = app.workflow("lookup", async (run, query: string) => {
   // region select
   const first = await run.select({
     child: run.spawn("search", search, query),
@@ -30,7 +30,7 @@ const lookup = app.job("lookup", { version: 1 }, async (run, query: string) => {
 });
 
 // region cleanup
-const booking = app.job("booking", { version: 1, cleanupTimeoutMs: 600_000 }, async (run, room: string) => {
+const booking = app.workflow("booking", { cleanupTimeoutMs: 600_000 }, async (run, room: string) => {
   try {
     await run.step("reserve", () => reserve(room));
     return await run.waitFor<boolean>("paid");

@@ -7,7 +7,7 @@ const app = new Holdfast();
 const reply = (history: string[], message: string) => `re: ${message}`;
 
 // region chat
-const chat = app.job("chat", { version: 1 }, async (run, history: string[]) => {
+const chat = app.workflow("chat", async (run, history: string[]) => {
   for (let turn = 0; ; turn++) {
     // The signal's name is the same in every turn, so its wait needs a scope.
     const message = await run.scope(`turn ${turn}`, () => run.waitFor<string>("message"));

@@ -27,7 +27,7 @@ function ship(order: Order, address: string): string {
 }
 
 // region order
-const processOrder = app.job("order", { version: 1 }, async (run, order: Order) => {
+const processOrder = app.workflow("order", async (run, order: Order) => {
   await run.step("charge", () => charge(order));
   const address = await run.waitFor<string>("address"); // for days, without a worker
   return run.step("ship", () => ship(order, address));
@@ -39,7 +39,7 @@ function hasArrived(parcel: string): boolean {
   return effects.length === 3;
 }
 
-const track = app.job("track", { version: 1 }, async (run, parcel: string) => {
+const track = app.workflow("track", async (run, parcel: string) => {
   // region loop
   for (let poll = 0; ; poll++) {
     if (await run.step(`track ${poll}`, () => hasArrived(parcel))) break;
@@ -56,7 +56,7 @@ function payByWallet(order: Order): string {
   return `${order.cents} from the wallet`;
 }
 
-const checkout = app.job("checkout", { version: 1 }, async (run, order: Order) => {
+const checkout = app.workflow("checkout", async (run, order: Order) => {
   // region fallback
   try {
     return await run.step("card", () => payByCard(order), { attempts: 5, timeoutMs: 60_000 });
@@ -71,7 +71,7 @@ function download(url: string): string {
   return `page ${url}`;
 }
 
-const crawl = app.job("crawl", { version: 1 }, async (run, urls: string[]) => {
+const crawl = app.workflow("crawl", async (run, urls: string[]) => {
   // region map
   return await run.map("pages", urls, (url) => run.step("fetch", () => download(url)), { limit: 8 });
   // endregion

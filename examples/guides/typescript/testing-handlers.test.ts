@@ -28,7 +28,7 @@ test("an order is paid", async (t) => {
 // endregion
 
 // region skipping
-const trial = app.job("trial", { version: 1 }, async (run) => {
+const trial = app.workflow("trial", async (run) => {
   await run.sleep("trial", 3 * 24 * 3_600_000);
   return "expired";
 });

@@ -7,7 +7,7 @@ import { work } from "./support.js";
 const app = new Holdfast();
 const applied: string[] = [];
 
-const reindex = app.job<string, unknown>("reindex", { version: 1 }, (run) => run.waitFor("finish"));
+const reindex = app.workflow<string, unknown>("reindex", (run) => run.waitFor("finish"));
 const save = app.job("save", (_run, text: string) => text);
 const apply = app.job("apply", async (_run, event: string) => {
   if (event === "opened") await setTimeout(100); // the later events would overtake it

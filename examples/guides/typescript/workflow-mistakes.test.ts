@@ -226,6 +226,7 @@ test("a timeout keeps running during an outage", async () => {
 
 test("a loop fills the journal", async () => {
   const site = "shop";
+  const maxPolls = 2;
   let latestPoll = 0;
   async function checkAndSleep(run: WorkflowRun, poll: number) {
     await run.step(`check ${poll}`, () => (latestPoll = poll));
@@ -240,17 +241,17 @@ test("a loop fills the journal", async () => {
   async function right(run: WorkflowRun) {
     // region timers
     // Right
-    for (let poll = 0; poll < 24; poll++) await checkAndSleep(run, poll);
+    for (let poll = 0; poll < maxPolls; poll++) await checkAndSleep(run, poll);
     return run.continueAsNew(site);
     // endregion
   }
   async function pollsInJournal(workflow: Workflow) {
     const { app, id } = await start(workflow);
-    await cluster.advance({ hours: 24.5 });
+    await cluster.advance({ hours: 2.5 });
     await app.cancel(id);
     await app.wait(id);
     return latestPoll + 1;
   }
-  assert.equal(await pollsInJournal(wrong), 25);
+  assert.equal(await pollsInJournal(wrong), 3);
   assert.equal(await pollsInJournal(right), 1);
 });

@@ -4,7 +4,7 @@ import { app, charge, type Order, reserve } from "./shop.js";
 
 const threeDaysMs = 3 * 24 * 3600 * 1000;
 
-export const processOrder = app.job("order", { version: 1 }, async (run, order: Order) => {
+export const processOrder = app.workflow("order", async (run, order: Order) => {
   await run.step("reserve", () => reserve(order));
   if (order.total > 100) {
     const title = `Accept an order of ${order.total}?`;

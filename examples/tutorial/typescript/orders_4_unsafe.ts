@@ -5,7 +5,7 @@ import { app, charge, checkFraud, type Order, reserve } from "./shop.js";
 
 const threeDaysMs = 3 * 24 * 3600 * 1000;
 
-export const processOrder = app.job("order", { version: 2, checkable: true }, async (run, order: Order) => {
+export const processOrder = app.workflow("order", { version: 2 }, async (run, order: Order) => {
   await run.step("check fraud", () => checkFraud(order));
   await run.step("reserve", () => reserve(order));
   if (order.total > 100) {
