@@ -105,6 +105,8 @@ test("a deadlock, a call inside a step, and a blocked worker are reported", asyn
     hash: () => subtle.digest("SHA-256", new Uint8Array(1)),
     limiter: (run) => shared(() => run.step("limited", () => 1)),
     nested: (run) => run.step("outer", () => run.sleep("inner", 1).catch(() => "caught")),
+    callback: (run) =>
+      run.step("outer", () => new Promise((resolve) => setImmediate(() => resolve(run.spawn("inner", "kind"))))),
     blocking: () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2010),
   };
   f.app.workflow(f.kind, (run, name: string) => mistakes[name]?.(run));
@@ -112,8 +114,10 @@ test("a deadlock, a call inside a step, and a blocked worker are reported", asyn
   const errorOf = async (name: string) => (await firstEnding(f, name)).error?.message ?? "";
   assert.match(await errorOf("hash"), /nothing can wake the workflow, at .*workflow-guards/);
   assert.match(await errorOf("limiter"), /nothing can wake the workflow.*shared limiters/);
-  const { state, error } = await firstEnding(f, "nested");
-  assert.deepEqual([state, error?.code], ["failed", "invalid_step"]);
+  for (const name of ["nested", "callback"]) {
+    const { state, error } = await firstEnding(f, name);
+    assert.deepEqual([state, error?.code], ["failed", "invalid_step"]);
+  }
   const { id } = await firstEnding(f, "blocking");
   assert.match((await warningsOf(node(), id)).join(), /^workflow_blocked/);
 });
@@ -127,7 +131,7 @@ test("loggers, exporters and pure libraries cause no error", async (t) => {
     transports: [
       new winston.transports.File({ filename: join(directory, "winston") }),
       new winston.transports.Http({ host: "127.0.0.1", port, path: "/log" }),
-    ],
+    ] as unknown as winston.transport[],
   });
   const exporter = {
     export: (_: unknown, done: (result: { code: number }) => void) =>

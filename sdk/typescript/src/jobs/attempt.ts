@@ -12,7 +12,6 @@ import type { Journal } from "./journal.js";
 import type { Kind } from "./kind.js";
 import type { Observation, Submission } from "./observation.js";
 import type { Outbox } from "./output.js";
-import type { WorkflowRun } from "./run.js";
 import type { Slots } from "./slots.js";
 
 const delayMs = 1000;
@@ -20,7 +19,7 @@ const maxDelayMs = 10_000;
 
 /** The handler or workflow of a kind. */
 export interface Registration {
-  handler: (run: WorkflowRun, input: never) => unknown;
+  handler: (run: never, input: never) => unknown;
   input?: Schema;
   result?: Schema;
   version?: number;

@@ -211,6 +211,9 @@ export interface Run<NextInput = unknown> {
 
 /** The run of a workflow. Its steps make no durable calls, and a call that is given up throws the reason for that. */
 export interface WorkflowRun<NextInput = unknown> extends Run<NextInput> {
+  /** Is aborted when the calls here are given up. For I/O, use the signal of the step, which a shutdown aborts too. */
+  readonly signal: AbortSignal;
+
   /** Returns the cluster's time of the latest event that woke the workflow. Every replay gets the same times. */
   now(): Date;
 

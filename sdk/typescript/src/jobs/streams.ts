@@ -12,7 +12,7 @@ export interface Stream {
   write(text: string): Promise<void>;
 }
 
-/** One run of a handler or step. */
+/** @internal One run of a handler or step. */
 export interface Author {
   /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams: Map<string, { source: string; half: string }>;
@@ -26,7 +26,7 @@ export function checkStreamName(name: string): void {
   }
 }
 
-/** Replaces each run of lines for which there is no room with one notice. */
+/** @internal Replaces each run of lines for which there is no room with one notice. */
 export function sendLog(output: Output, author: Author, stream: string, source: string, text: string): void {
   const admitted = output.admitLog(text);
   if (admitted) send(output, author, stream, source, text);
@@ -34,6 +34,7 @@ export function sendLog(output: Output, author: Author, stream: string, source: 
   author.dropsLog = !admitted;
 }
 
+/** @internal */
 export function send(output: Output, author: Author, stream: string, source: string, written: string): void {
   const last = author.streams.get(stream) ?? { source: "", half: "" };
   author.streams.set(stream, last);

@@ -20,6 +20,9 @@ const records = {
   spawn: "child",
   version: "version marker",
   progress: "progress",
+  take: "the outcome of",
+  fired: "the firing of",
+  canceled: "the cancellation",
 };
 const outcomes = {
   result: "the result",
@@ -48,6 +51,6 @@ function stored(message: object, names: Record<string, string>): string[] {
 }
 
 function named(what: string, path = ""): string {
-  // The number of a question, or of a repeated wait, differs between runs.
-  return `${what} ${path.replace(/\/work\.[a-z]+ \d+$/, "")}`.trimEnd();
+  // The number of a question, a repeated wait or a turn differs between runs.
+  return `${what} ${path.replace(/\/work\.[a-z]+ \d+$|^work\.cancel\/\d+$/, "")}`.trimEnd();
 }

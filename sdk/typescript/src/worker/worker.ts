@@ -32,7 +32,7 @@ import { codes } from "../values/codes.js";
 import { changeOfNextInput, conversionsOf } from "../values/conversions.js";
 import { HoldfastError, PermanentError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
-import { copyOf, type Encoded, stringify } from "../values/json.js";
+import { copyOf, Encoded, stringify } from "../values/json.js";
 import { encodeResult } from "../values/round-trip.js";
 import { type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
@@ -331,12 +331,13 @@ export class Worker {
         this.#hung.watch(key, attempt, observation);
       },
       request: (method, fields) => {
-        const reply = services.request(method, fields);
+        const body = new Encoded(stringify(fields));
+        const reply = services.request(method, body);
         if (method === "FinishJobs" && !this.#stopped) {
           noteRun();
           // A node of 0.3.0 does not say which jobs could not run again after a crash.
           if (this.#prefetch && job.traced && "result" in fields)
-            this.#slots.holdResult(key, job, heldBytes(attempt) + stringify(fields).length);
+            this.#slots.holdResult(key, job, heldBytes(attempt) + body.text.length);
         }
         return reply;
       },

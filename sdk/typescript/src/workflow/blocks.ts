@@ -12,12 +12,27 @@ export class Block {
   /** The function has succeeded before anything aborted the block. */
   returned = false;
   released = false;
+  /** The turns in which it has rejected new calls since its abort. */
+  readonly rejectedIn = new Set<number>();
+  #exposed: AbortController | undefined;
 
   constructor(outer?: Block, isCleanup = false) {
     this.cleansUp = isCleanup || outer?.cleansUp === true;
     // A branch can outlive its block, and clean up later.
     while (outer?.released) outer = outer.outer;
     this.outer = outer;
+  }
+
+  /** What the application gets. A success does not call its listeners, which may undo the block's work. */
+  get exposedSignal(): AbortSignal {
+    if (this.signal.aborted) return this.signal;
+    if (!this.#exposed) {
+      this.#exposed = sharedController();
+      this.signal.addEventListener("abort", () => {
+        if (!this.returned) this.#exposed?.abort(this.signal.reason);
+      });
+    }
+    return this.#exposed.signal;
   }
 }
 
@@ -66,7 +81,7 @@ export class Blocks {
     const released = new Promise<void>((release) => this.onAbort([signal], () => this.#closing.set(block, release)));
     let outcome: Promise<T> | undefined;
     const end = (succeeded: boolean) => {
-      block.returned = succeeded && !signal.aborted;
+      block.returned ||= succeeded && !signal.aborted;
       if (block.returned || !succeeded) outcome = result;
       controller.abort(new DOMException("the function around the call has ended", "AbortError"));
     };

@@ -107,7 +107,7 @@ export class Execution implements RunningStep {
     try {
       result = await this.#callInTime();
     } catch (error) {
-      if (this.#host.halted || (this.signal.aborted && !this.#timedOut)) return undefined;
+      if (this.#host.halted || this.call.givenUp || (this.signal.aborted && !this.#timedOut)) return undefined;
       if (this.mayCommit) result = await this.#sql?.find(); // only the response to the commit may have been lost
       if (!result) return this.#failure(error);
     }

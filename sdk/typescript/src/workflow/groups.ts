@@ -9,12 +9,13 @@ import { type Item, Slots } from "./items.js";
 import { valueOf } from "./values.js";
 import { positions, type Workflow } from "./workflow.js";
 
-/** It has the methods of a promise, because `waitFor` returns one too. */
+/** It has the methods of a promise, because `sleep` and `waitFor` return one too. */
 export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T> {
   readonly [Symbol.toStringTag] = "Future";
   readonly workflow: Workflow;
   readonly call: Call;
-  /** The timeout of `waitFor` has given the call up, which then has the value undefined. */
+  /** A sleep has the value undefined, and so has a `waitFor` whose timeout has given it up. */
+  isSleep = false;
   timedOut = false;
   #value: Promise<unknown> | undefined;
 
@@ -32,6 +33,7 @@ export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T>
       if (this.timedOut) return undefined as T;
       throw error;
     }
+    if (this.isSleep) return undefined as T;
     this.#value ??= valueOf(this.workflow, this.call);
     return (await this.#value) as T;
   }

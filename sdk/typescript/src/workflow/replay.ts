@@ -49,7 +49,7 @@ export class Replay {
     workflow.replaying = !live || writes.length > 0;
     await workflow.start(async () => {
       const input = await inputOf(workflow, registration.input, stored);
-      return await registration.handler(this.run, input as never);
+      return await registration.handler(this.run as never, input as never);
     });
     for (const write of writes) {
       if (workflow.closed) break;
@@ -66,7 +66,8 @@ export class Replay {
     this.#compareCalls(write.calls);
     for (const path of write.inputs) {
       let outcome = this.#outcomeBefore(write, path);
-      if (outcome?.large_value) outcome = { ...outcome, value: await this.#host.transfers.load(outcome) };
+      if (outcome?.large_value)
+        outcome = { ...outcome, recorded: undefined, value: await this.#host.transfers.load(outcome) };
       if (outcome) this.#host.transfers.delivered(outcome);
       if (workflow.closed) return;
       workflow.turn++;

@@ -62,7 +62,7 @@ export class Runner implements WorkflowRun {
 
   get signal(): AbortSignal {
     const { step, block } = this.#workflow.position;
-    return (step ?? block).signal;
+    return step?.signal ?? block.exposedSignal;
   }
 
   get replaying(): boolean {
@@ -119,7 +119,7 @@ export class Runner implements WorkflowRun {
   scope<T>(name: string, fn: () => T | PromiseLike<T>): Promise<T> {
     const workflow = this.#workflow;
     const position = workflow.locate(name);
-    if (workflow.closed) return never();
+    if (workflow.closed) return workflow.rejectCall(undefined);
     try {
       const result = positions.run({ ...position, scope: workflow.claim(position.scope, name, "scope") }, fn);
       // A signal wait stays one, so that it takes nothing after it has lost a race.
@@ -237,10 +237,11 @@ export class Runner implements WorkflowRun {
 
   // Timers, signals and children.
 
-  async sleep(name: string, ms: number): Promise<void> {
+  sleep(name: string, ms: number): Promise<void> {
     const timer = this.timer(name, ms);
     this.#workflow.tie(timer.call);
-    await timer.wait();
+    timer.isSleep = true;
+    return timer as Promise<unknown> as Promise<void>;
   }
 
   waitFor<T>(name: string, options: { schema?: Schema<unknown, T>; timeoutMs?: number } = {}): Promise<T> {
@@ -317,7 +318,7 @@ export class Runner implements WorkflowRun {
   async continueAsNew(input: unknown): Promise<never> {
     const workflow = this.#workflow;
     const { block, item } = workflow.locate("run.continueAsNew");
-    if (block.signal.aborted) return workflow.rejectCall(block.signal.reason);
+    if (block.signal.aborted || workflow.closed) return workflow.rejectCall(block.signal.reason);
     if (item || block.cleansUp)
       workflow.stop(codes.invalidStep, "cannot continue as new inside run.map or run.cleanup: do that afterwards");
     workflow.end("continued", input);

@@ -21,9 +21,11 @@ import type { Item, Slots } from "./items.js";
 import { captureStack, firstLine } from "./lines.js";
 import { never, running, runRound } from "./loop.js";
 
-/** An aborted loop that catches every error would never end its turn. Its next call does not settle. */
-const maxRejections = 10_000;
+/** An aborted loop that catches every error would never end. Beyond these limits, its next call does not settle. */
+const maxRejectionsInTurn = 100_000;
+const maxRejectingTurns = 100;
 
+/** @internal */
 export interface RunningStep extends Author {
   readonly path: string;
   readonly signal: AbortSignal;
@@ -35,6 +37,7 @@ export interface RunningStep extends Author {
   hints?: object;
 }
 
+/** @internal */
 export interface Position {
   readonly workflow: Workflow;
   readonly block: Block;
@@ -44,6 +47,7 @@ export interface Position {
   readonly step?: RunningStep;
 }
 
+/** @internal */
 export const positions = new AsyncLocalStorage<Position | undefined>();
 
 /**
@@ -54,12 +58,13 @@ export function outsideWorkflow<T>(fn: () => T): T {
   return positions.getStore() ? positions.run(undefined, fn) : fn();
 }
 
-/** What a workflow tells its attempt at once. */
+/** @internal What a workflow tells its attempt at once. */
 export interface Observer {
   readonly warnings: ValueChecker["warnings"];
   fault(failure: wire.Failure): void;
 }
 
+/** @internal */
 export class Workflow implements ValueChecker {
   readonly job: wire.Attempt;
   readonly journal: Journal;
@@ -137,7 +142,8 @@ export class Workflow implements ValueChecker {
     this.ending = { how, value, turn: this.turn };
     this.retries = how === "threw" && this.cancelReason === undefined && !endsJob(value);
     this.done = this.retries;
-    this.root.block.controller.abort(new DOMException("the workflow has ended", "AbortError"));
+    this.root.block.returned = how !== "threw";
+    if (!this.retries) this.root.block.controller.abort(new DOMException("the workflow has ended", "AbortError"));
   }
 
   async takeTurn(first: () => void): Promise<void> {
@@ -166,6 +172,7 @@ export class Workflow implements ValueChecker {
 
   deliver(call: Call, outcome: wire.Call): void {
     call.outcome = outcome;
+    call.body = undefined; // its closure may retain a large value
     this.#endCall(call);
     for (const waiter of call.waiters) {
       waiter.remaining--;
@@ -204,7 +211,6 @@ export class Workflow implements ValueChecker {
       // The failure is final, because a retry would repeat the step's effects.
       const advice = "make the call in the workflow, where run.scope groups calls. List an AI tool in workflowTools";
       this.reject(`"${name}" is called inside a step`, advice, undefined, codes.invalidStep);
-      throw own(new Parked("a step cannot make durable calls"));
     }
     this.#checkTurn(`"${name}" is called`);
     return position;
@@ -283,7 +289,8 @@ export class Workflow implements ValueChecker {
     if (this.cancelReason !== undefined && !block.cleansUp) {
       if (turn === undefined) warn("did not start, because the job is canceled: to clean up, use run.cleanup");
     } else if ((this.ending && this.ending.how !== "threw") || (block.returned && !recorded)) {
-      warn("was given up, because its caller has returned: await it, or put a race inside run.abortable");
+      const advice = "await it, put a race inside run.abortable, or wrap the task of a queue in AsyncResource.bind";
+      warn(`was given up, because its caller has returned: ${advice}`);
     }
   }
 
@@ -318,8 +325,14 @@ export class Workflow implements ValueChecker {
   }
 
   async rejectCall(reason: unknown): Promise<never> {
-    if (this.closed || ++this.#rejections > maxRejections) return never();
-    throw reason;
+    const { step, block } = this.position;
+    if (step) throw own(new Parked("a step cannot make durable calls"));
+    if (this.closed) return never();
+    if (block.signal.aborted) block.rejectedIn.add(this.turn);
+    if (++this.#rejections <= maxRejectionsInTurn && block.rejectedIn.size <= maxRejectingTurns) throw reason;
+    const advice = "call run.signal.throwIfAborted() where it catches errors";
+    this.warnings.add(codes.stepDropped, `a loop was dropped, because it kept making calls after its abort: ${advice}`);
+    return never();
   }
 
   /** Returns a function that clears the timeout. Only a timeout that fires is stored. */

@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import type { WorkflowRun } from "holdfast-sdk";
+import { collected, Fixture, sharedNode } from "./helpers.js";
+
+const node = sharedNode();
+
+async function complete(t: TestContext, workflow: (run: WorkflowRun) => Promise<unknown>) {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.workflow(f.kind, { attempts: 1 }, workflow);
+  f.work();
+  return { result: await job.result((await job.submit(null)).id), warnings: f.warnings };
+}
+
+test("the listeners of run.signal hear of a timeout, but not of a success", async (t) => {
+  const undone: string[] = [];
+  await complete(t, async (run) => {
+    const undoOnAbort = (name: string) =>
+      run.signal.addEventListener("abort", () => void run.cleanup(() => run.step(name, () => undone.push(name))));
+    undoOnAbort("workflow");
+    await run.timeout("long", 60_000, () => undoOnAbort("in time"));
+    const late = run.timeout("short", 1, () => {
+      undoOnAbort("late");
+      return run.waitFor("never");
+    });
+    await late.catch(String);
+  });
+  assert.deepEqual(undone, ["late"]);
+});
+
+test("a timeout releases its caller from a loop that catches it and cleans up", async (t) => {
+  const { result, warnings } = await complete(t, (run) => {
+    const loop = async () => {
+      for (let i = 0; ; i++)
+        await run.waitFor(`try ${i}`).catch(() => run.cleanup(() => run.step(`undo ${i}`, () => i)));
+    };
+    return run.timeout("short", 1, loop).catch(String);
+  });
+  assert.match(String(result), /TimeoutError/);
+  assert.match(warnings.join(), /a loop was dropped.*throwIfAborted/);
+});
+
+test("a sleep that has lost a race no longer wakes the workflow", async (t) => {
+  const { result } = await complete(t, async (run) => {
+    await Promise.race([run.sleep("lost", 1000), run.step("won", () => 1)]);
+    await run.sleep("later", 2500);
+    return run.attempt;
+  });
+  assert.ok(Number(result) <= 2);
+});
+
+test("a finished step does not retain what its function has captured", async (t) => {
+  let captured: WeakRef<object> | undefined;
+  await complete(t, async (run) => {
+    const save = (page: object) => {
+      captured = new WeakRef(page);
+      return run.step("save", () => Object.keys(page));
+    };
+    await save({});
+    await run.step("between", () => null);
+    await run.step("collect", () => collected(captured));
+  });
+});
