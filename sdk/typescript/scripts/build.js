@@ -26,7 +26,12 @@ for (const entry of Object.values(JSON.parse(readFileSync("package.json", "utf8"
   writeFileSync(entry.import.replace(/js$/, "d.ts"), `export * from "./cjs/${basename(entry.import)}";\n`);
 }
 
-buildSync({ ...node, entryPoints: ["test/*.ts"], format: "esm", outdir: "build/test" });
+buildSync({
+  ...node,
+  entryPoints: ["test/*.ts", "test/workflow-simulation/*.ts"],
+  format: "esm",
+  outdir: "build/test",
+});
 buildSync({ ...node, entryPoints: ["../../examples/typescript/*.ts"], format: "esm", outdir: "build/examples" });
 // Bun would follow the paths in our tsconfig.json, and test the sources instead of the package.
 writeFileSync("build/tsconfig.json", "{}\n");

@@ -1,0 +1,173 @@
+// The journal of the simulated node, and what a continue discards of it. Spec 17.2 and 17.5.
+import assert from "node:assert/strict";
+import type * as wire from "../../src/values/wire.js";
+
+export const fromEnd = "work.end";
+
+const startTypes = { retry: "step", timer: "timer", listen: "signal", question: "question", spawn: "child" } as const;
+const outcomeTypes = {
+  result: "step",
+  failure: "step",
+  fired: "timer",
+  received: "signal",
+  answered: "question",
+  expired: "question",
+  joined: "child",
+  canceled: "cancellation",
+  continued: "continue",
+  interrupted: undefined,
+} as const;
+const types = { ...startTypes, ...outcomeTypes, turns: undefined, signal: undefined };
+type Kind = keyof typeof types;
+const reusable: Kind[] = ["result", "spawn", "signal", "question"];
+
+export class Entry {
+  readonly kind: Kind;
+  readonly path: string;
+  /** What a worker gets of it. */
+  readonly fields: Partial<wire.Call>;
+  /** When a signal has arrived, or a timer, backoff, child or question is over. */
+  readyMs: number;
+  /** The outcome that the start of a wait gets at that time. */
+  ending: Entry | undefined;
+  turn = 0;
+  once = false;
+  sequence = 0;
+
+  constructor(kind: Kind, path: string, fields: Partial<wire.Call> = {}, readyMs = 0, ending?: Entry) {
+    this.kind = kind;
+    this.path = path;
+    this.fields = fields;
+    this.readyMs = readyMs;
+    this.ending = ending;
+  }
+
+  message(): wire.Call {
+    const type = types[this.kind];
+    return { path: this.path, sequence: this.sequence, done: this.done, ...(type && { type }), ...this.fields };
+  }
+
+  get done(): boolean {
+    return this.kind in outcomeTypes;
+  }
+
+  get failed(): boolean {
+    return this.fields.error !== undefined;
+  }
+
+  get unnamed(): boolean {
+    return this.path.startsWith("work.");
+  }
+
+  isWithin(name: string): boolean {
+    return `${this.path}/`.startsWith(`${name}/`);
+  }
+}
+
+export class Journal {
+  readonly entries: Entry[] = [];
+  readonly starts = new Map<string, Entry>();
+  readonly outcomes = new Map<string, Entry>();
+  /** An input without an outcome is withdrawn. */
+  readonly inputs: { outcome: Entry | undefined; write: Entry }[] = [];
+  /** The signals that no wait has taken, by their values. */
+  readonly unread = new Map<unknown, Entry>();
+
+  constructor(entries: Entry[] = []) {
+    for (const entry of entries) this.add(entry);
+  }
+
+  add(entry: Entry): Entry {
+    const { kind, path, fields } = entry;
+    entry.sequence = this.entries.push(entry);
+    if (kind in startTypes) this.starts.set(path, entry);
+    if (entry.done) this.outcomes.set(path, entry);
+    for (const input of fields.turns?.inputs ?? [])
+      this.inputs.push({ outcome: this.outcomes.get(input), write: entry });
+    if (kind === "signal") this.unread.set(fields.value, entry);
+    if (kind === "received") assert(this.unread.delete(fields.value), "a signal is taken twice");
+    return entry;
+  }
+
+  startOf(path: string): Entry {
+    return this.starts.get(path) ?? assert.fail(`${path} has a wait before its start`);
+  }
+
+  messages(): wire.Call[] {
+    return this.entries.filter(({ kind }) => kind !== "signal").map((entry) => entry.message());
+  }
+
+  has(kind: Kind): boolean {
+    return this.entries.some((entry) => entry.kind === kind);
+  }
+}
+
+/** Mirrors internal/core/journal/continue_workflow.go. */
+export class Continuation {
+  readonly discarded = new Set<Entry>();
+  readonly #journal: Journal;
+
+  constructor(journal: Journal, verdict: wire.WorkflowEnd, start: string | undefined) {
+    this.#journal = journal;
+    if (start && start !== fromEnd) this.#discardFrom(start);
+    else this.#discard(({ sequence }) => verdict.discard.includes(sequence));
+    if (start === fromEnd) {
+      const first = journal.inputs.findIndex(({ outcome }) => outcome && this.discarded.has(outcome));
+      this.#cut(first, reusable);
+    }
+    this.#discardLastCalls();
+    this.#resetUnfinished();
+  }
+
+  get kept(): Entry[] {
+    return this.#journal.entries.filter((entry) => !this.discarded.has(entry));
+  }
+
+  #discard(isUnwanted: (entry: Entry) => boolean): void {
+    for (const entry of this.#journal.entries.filter(isUnwanted)) this.discarded.add(entry);
+  }
+
+  #cut(first: number, survivors: Kind[] = []): void {
+    const { inputs } = this.#journal;
+    const write = inputs[first]?.write;
+    if (!write) return;
+    const keptTurns = inputs.findIndex((input) => input.write === write);
+    for (const [index, { outcome }] of inputs.entries()) {
+      if (!outcome || index < keptTurns) continue;
+      if (outcome.unnamed || (index >= first && !survivors.includes(outcome.kind))) this.discarded.add(outcome);
+    }
+    this.#discard(({ kind, turn, sequence }) =>
+      kind === "interrupted" ? turn > keptTurns : sequence >= write.sequence && !survivors.includes(kind),
+    );
+  }
+
+  #discardFrom(name: string): void {
+    const { entries, inputs } = this.#journal;
+    const named = entries.filter((entry) => entry.isWithin(name));
+    const began = named[0]?.sequence ?? assert.fail(`the job has no call ${name}`);
+    const end = inputs.findIndex(({ outcome }, index) =>
+      named.some((each) => each === outcome || each.turn === index + 1),
+    );
+    this.#cut(end >= 0 ? end : inputs.findIndex(({ write }) => write.sequence > began));
+    const listed = new Set(inputs.map(({ outcome }) => outcome));
+    const endsStep = ({ kind, path }: Entry) => kind === "failure" || (kind === "result" && !path.endsWith("/send"));
+    this.#discard((entry) => endsStep(entry) && !listed.has(entry));
+    const taken = named.filter(({ kind }) => kind === "received").map(({ fields }) => fields.value);
+    this.#discard(({ kind, fields }) => kind === "signal" && taken.includes(fields.value));
+    this.#discard((entry) => named.includes(entry));
+  }
+
+  #discardLastCalls(): void {
+    const lastInput = this.kept.findLast(({ fields }) => fields.turns?.inputs.length)?.sequence ?? 0;
+    this.#discard(({ kind, sequence }) => kind === "turns" && sequence > lastInput);
+  }
+
+  /** Steps get their attempts back, and the questions without an answer are sent again. */
+  #resetUnfinished(): void {
+    const finished = this.kept.filter(({ done }) => done).map(({ path }) => path);
+    this.#discard((entry) => entry.kind === "retry" && !finished.some((path) => entry.isWithin(path)));
+    this.#discard(
+      ({ kind, ending }) => kind === "result" && ending?.failed === true && !finished.includes(ending.path),
+    );
+  }
+}

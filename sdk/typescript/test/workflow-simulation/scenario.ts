@@ -1,0 +1,56 @@
+// The scenario of a generated program: it gets signals, may be canceled, and is continued twice.
+import { PermanentError } from "holdfast-sdk";
+import { fromEnd } from "./journal.js";
+import { generate, interpret, type Program } from "./programs.js";
+import type { Scenario, Trial } from "./trial.js";
+import type { Effect } from "./world.js";
+
+/** For each life of the job. */
+const failureRates = [0.6, 0.5, 0.1];
+const risks = { step: 0, risky: 1, sql: 0.3, once: 0.3, limited: 0.3, question: 0.3 };
+
+/** Most are small, because crashing one at every point costs the square of its size. */
+export function programOf(seed: number): Program {
+  return generate(seed, seed % 4 === 0 ? 3 : 2);
+}
+
+export function scenarioOf(program: Program): Scenario {
+  return { workflow: (calls) => interpret(program, calls), behave, drive: (trial) => drive(program, trial) };
+}
+
+async function drive(program: Program, trial: Trial): Promise<void> {
+  const { random, clock, node } = trial;
+  do {
+    if (random.chance(0.25)) clock.after(random.below(1000), () => trial.cancel());
+    await Promise.all([trial.runJob(), sendSignals(trial)]);
+    if (trial.hasHadItsOnlyFault) return; // other trials strike the later lives
+  } while (node.state !== "completed" && node.life < failureRates.length && repair(program, trial));
+}
+
+async function behave({ random, clock, node }: Trial, { kind }: Effect, signal: AbortSignal): Promise<void> {
+  await clock.sleep(random.choice([0, 5, 10, 50, 300]), signal);
+  if (!random.chance((failureRates[node.life - 1] ?? 0) * risks[kind])) return;
+  throw random.chance(0.5) ? new PermanentError("down") : new Error("down");
+}
+
+async function sendSignals({ random, clock, node }: Trial): Promise<void> {
+  while (node.state === "running") {
+    if (node.journal.unread.size < 2 && random.chance(0.7)) node.signal();
+    await clock.sleep(random.below(1000));
+  }
+}
+
+/** Tries the ways to continue the job, and reports whether the node has accepted one. */
+function repair(program: Program, trial: Trial): boolean {
+  const { random, node } = trial;
+  const starts: (string | undefined)[] = random.chance(0.85) ? [undefined] : [];
+  // This reuses results by their paths, which a shared counter would give to other calls.
+  if (!program.shares && random.chance(0.6)) starts.push(fromEnd);
+  const ended = [...node.journal.outcomes.values()].filter(({ unnamed }) => !unnamed);
+  if (ended.length > 0) starts.push(random.choice(ended).path.replace(/\/send$/, ""));
+  for (const start of starts) {
+    if (trial.continueJob(start) || trial.continueJob(start, true)) return true;
+    trial.counts.add("continues rejected");
+  }
+  return false;
+}
