@@ -159,12 +159,12 @@ export class Calls {
   }
 
   timeout<T>(name: string, ms: number, fn: () => Promise<T>): Promise<T> {
-    const outer = this.run.signal;
     return this.run.timeout(name, ms, () => {
       const { signal } = this.run;
       this.#observe("called", "timeout", name, ms);
       signal.addEventListener("abort", () => {
-        if (!outer.aborted && (signal.reason as Error).name === "TimeoutError")
+        // The reason may also be the timeout of a block around this one.
+        if (String(signal.reason).startsWith(`TimeoutError: the timeout "${name}"`))
           this.#observe("failed", "timeout", name);
       });
       return fn();
