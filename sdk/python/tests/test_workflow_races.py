@@ -210,3 +210,18 @@ def test_a_wait_that_has_lost_a_race_leaves_its_signal(app, kind):
         app.sync.signal(job, "pause", True)
         with cluster.worker(app):
             assert app.sync.result(job, timeout=20) == 1
+
+
+def test_a_deploy_fixes_a_bug_in_an_item_of_a_map(app, kind, result, step, effects):
+    @app.workflow(kind, attempts=2)
+    async def job(run, _):
+        async def copy(name):
+            await step(run, f"get {name}")
+            if name == "a" and run.attempt == 1:
+                raise KeyError("a bug")
+            await step(run, f"put {name}")
+
+        await run.map("files", "ab", copy, limit=1)
+
+    result(job)
+    assert effects == ["get a", "put a", "get b", "put b"]

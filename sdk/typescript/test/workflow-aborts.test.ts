@@ -7,7 +7,7 @@ const node = sharedNode();
 
 async function complete(t: TestContext, workflow: (run: WorkflowRun) => Promise<unknown>) {
   const f = new Fixture(t, [node()]);
-  const job = f.app.workflow(f.kind, { attempts: 1 }, workflow);
+  const job = f.app.workflow(f.kind, { attempts: 2, backoff: { firstMs: 1 } }, workflow);
   f.work();
   return { result: await job.result((await job.submit(null)).id), warnings: f.warnings };
 }
@@ -60,4 +60,28 @@ test("a finished step does not retain what its function has captured", async (t)
     await run.step("between", () => null);
     await run.step("collect", () => collected(captured));
   });
+});
+
+test("many branches that each clean up are not taken for an endless loop", async (t) => {
+  const { warnings } = await complete(t, (run) => {
+    const branch = async () => {
+      await run.waitFor("never").catch(() => run.cleanup(() => run.step("undo", () => null)));
+      await run.sleep("rejected", 1);
+    };
+    return run.timeout("short", 1, () => run.map("wide", Array(150), branch, { limit: 150 })).catch(String);
+  });
+  assert.deepEqual(warnings, []);
+});
+
+test("a deploy fixes a bug in an item of a map", async (t) => {
+  const effects: string[] = [];
+  await complete(t, (run) => {
+    const copy = async (name: string) => {
+      await run.step("get", () => effects.push(`get ${name}`));
+      if (name === "a" && run.attempt === 1) throw new TypeError("a bug");
+      await run.step("put", () => effects.push(`put ${name}`));
+    };
+    return run.map("files", "ab", copy, { limit: 1 });
+  });
+  assert.deepEqual(effects, ["get a", "put a", "get b", "put b"]);
 });

@@ -180,6 +180,7 @@ export interface Run<NextInput = unknown> {
    * Item `i` has the scope `name/i`. Every item runs even if another has failed, unless the job is canceled, and
    * then the first item's error is thrown: a `StepError` only if no item has another error, and a permanent error
    * only if none has one that is retried. Unlike a limiter's, the order of its calls is the same in every replay.
+   * In a workflow, an item's error that is retried ends the attempt at once, and only the item can catch it.
    */
   map<Item, Result>(
     name: string,

@@ -14,6 +14,8 @@ export class Block {
   released = false;
   /** The turns in which it has rejected new calls since its abort. */
   readonly rejectedIn = new Set<number>();
+  /** How many calls the workflow had made by the first of them. Each may be that of a branch that has yet to end. */
+  branches: number | undefined;
   #exposed: AbortController | undefined;
 
   constructor(outer?: Block, isCleanup = false) {

@@ -3,11 +3,14 @@ import { AsyncResource } from "node:async_hooks";
 import { Future } from "../jobs/run.js";
 import { codes } from "../values/codes.js";
 import { StepError } from "../values/errors.js";
+import { isCancellation } from "../values/failure.js";
 import type { Call } from "./calls.js";
 import { endsJob, inputsOf, standingFor } from "./causes.js";
 import { type Item, Slots } from "./items.js";
 import { valueOf } from "./values.js";
 import { positions, type Workflow } from "./workflow.js";
+
+const itemError = "an item of run.map retries the job, unless it catches this error or throws a PermanentError";
 
 /** It has the methods of a promise, because `sleep` and `waitFor` return one too. */
 export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T> {
@@ -98,29 +101,35 @@ export async function mapItems<Result>(
 ): Promise<Result[]> {
   const { position } = workflow;
   const context = new AsyncResource("map");
-  const outcomes: Promise<PromiseSettledResult<Result>[]>[] = [];
+  const { signal } = position.block;
+  if (signal.aborted) return workflow.rejectCall(signal.reason);
+  const items: Promise<void>[] = [];
+  const results: Result[] = [];
+  const errors: unknown[] = [];
+  const runItem = async (item: Item, index: number) => {
+    try {
+      results[index] = await fn(index);
+    } catch (cause) {
+      errors[index] = cause;
+      // Later items would record a path that the corrected code does not take.
+      const isRetried = !signal.aborted && workflow.cancelReason === undefined && !endsJob(cause);
+      if (isRetried && !isCancellation(cause)) workflow.end("threw", new Error(itemError, { cause }));
+    }
+    item.finish();
+  };
   const start = (item: Item) => {
-    if (outcomes.length === count || position.block.signal.aborted) return false;
-    const result = context.runInAsyncScope(() => positions.run({ ...position, item }, fn, outcomes.length));
-    outcomes.push(Promise.allSettled([result.finally(() => item.finish())]));
+    if (items.length === count || signal.aborted || workflow.done) return false;
+    items.push(context.runInAsyncScope(() => positions.run({ ...position, item }, runItem, item, items.length)));
     return true;
   };
   const slots = new Slots(workflow, limit, position.item, start);
   workflow.maps.add(slots);
   slots.fill();
-  const results: Result[] = [];
-  const errors: unknown[] = [];
-  // An item starts its successor before it settles, so this loop sees them all.
-  for (const settled of outcomes) {
-    for (const outcome of await settled) {
-      if (outcome.status === "fulfilled") results.push(outcome.value);
-      else errors.push(outcome.reason);
-    }
-  }
+  for (const item of items) await item; // each starts its successor before it settles
   workflow.maps.delete(slots);
-  if (position.block.signal.aborted) return workflow.rejectCall(position.block.signal.reason);
+  signal.throwIfAborted();
   if (errors.length === 0) return results;
-  // An error that is retried comes first, and then any that a handler of StepError would not hide.
-  const rankOf = (error: unknown) => Number(endsJob(error)) + Number(error instanceof StepError);
-  throw standingFor(errors.toSorted((a, b) => rankOf(a) - rankOf(b))[0], errors.flatMap(inputsOf));
+  // A handler of StepError must not hide another error.
+  const [first] = errors.toSorted((a, b) => Number(a instanceof StepError) - Number(b instanceof StepError));
+  throw standingFor(first, errors.flatMap(inputsOf));
 }

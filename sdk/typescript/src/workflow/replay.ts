@@ -164,6 +164,6 @@ export class Replay {
     if (workflow.ending?.how === "threw") problem += `. The workflow has thrown: ${describe(workflow.ending.value)}`;
     if (this.#runtime !== runtimeVersion)
       problem += `. It was recorded by ${this.#runtime}, and this worker has ${runtimeVersion}`;
-    workflow.stop(codes.replayDiverged, problem);
+    workflow.stop(codes.replayDiverged, `${problem}. If the change is harmless, run \`job release --lenient\``);
   }
 }

@@ -230,7 +230,7 @@ export class Workflow implements ValueChecker {
     const path = childPath(scope, name);
     const first = this.#names.get(path);
     if (first && (first === "call" || use === "call")) {
-      const advice = "in a loop, add the item's ID to the name, or use run.scope";
+      const advice = "in a loop, use run.scope, or add an ID to a name that is not that of a signal";
       this.stop(codes.invalidStep, `the name "${displayPath(path)}" is used twice: ${advice}`);
     }
     this.#names.set(path, use);
@@ -328,8 +328,12 @@ export class Workflow implements ValueChecker {
     const { step, block } = this.position;
     if (step) throw own(new Parked("a step cannot make durable calls"));
     if (this.closed) return never();
-    if (block.signal.aborted) block.rejectedIn.add(this.turn);
-    if (++this.#rejections <= maxRejectionsInTurn && block.rejectedIn.size <= maxRejectingTurns) throw reason;
+    if (block.signal.aborted) {
+      block.rejectedIn.add(this.turn);
+      block.branches ??= this.calls.size;
+    }
+    const turns = block.rejectedIn.size - (block.branches ?? 0);
+    if (++this.#rejections <= maxRejectionsInTurn && turns <= maxRejectingTurns) throw reason;
     const advice = "call run.signal.throwIfAborted() where it catches errors";
     this.warnings.add(codes.stepDropped, `a loop was dropped, because it kept making calls after its abort: ${advice}`);
     return never();

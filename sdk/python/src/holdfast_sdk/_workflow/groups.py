@@ -127,7 +127,19 @@ class Map:
             self._results[index] = await self._function(value)
         except BaseException as error:  # all items run, even if one fails
             self._errors[index] = error
+            if isinstance(error, Exception) and not ends_job(error):
+                await self._retry_job(error)
         item.finish()
+
+    async def _retry_job(self, error: Exception) -> None:
+        """Later items would record a path that the corrected code does not take."""
+        workflow = self._workflow
+        if workflow.ended_at is None and workflow.cancel_reason is None:
+            error.add_note("This retries the job, unless the item of run.map itself catches it.")
+            workflow.error = error
+            workflow.ended_at = workflow.loop.turn
+            workflow.done = True
+            await workflow.loop.create_future()
 
     def _first_error(self) -> BaseException:
         """Prefers an error that is retried, and then any that `except StepError` would not hide."""

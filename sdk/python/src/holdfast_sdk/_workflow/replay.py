@@ -160,4 +160,5 @@ class Replay:
             problem += f". The workflow has raised {workflow.error!r}"
         if self._runtime != RUNTIME:
             problem += f". It was recorded by {self._runtime}, and this worker has {RUNTIME}"
+        problem += ". If the change is harmless, run `job release --lenient`"
         workflow.fail(codes.REPLAY_DIVERGED, problem)

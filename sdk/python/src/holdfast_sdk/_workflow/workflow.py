@@ -252,7 +252,7 @@ class Workflow:
             self.abort(codes.INVALID_STEP, str(error))
         taken = path in self.calls or (path in self._scopes and not is_scope)
         if taken and not self.loop.closed:
-            advice = "in a loop, add the item's ID to the name, or use run.scope"
+            advice = "in a loop, use run.scope, or add an ID to a name that is not that of a signal"
             self.abort(codes.INVALID_STEP, f"the name {path!r} is used twice: {advice}")
         if is_scope:
             self._scopes.add(path)
