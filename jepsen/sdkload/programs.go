@@ -38,9 +38,13 @@ func findTools() (tools, error) {
 	return tools{root: root, typescript: typescript, python: cmp.Or(os.Getenv("SCENARIO_PYTHON"), "python3")}, err
 }
 
-func (t tools) esbuild() string    { return filepath.Join(t.typescript, "node_modules/.bin/esbuild") }
-func (t tools) sdkModule() string  { return filepath.Join(t.typescript, "dist/index.js") }
-func (t tools) pythonPath() string { return "PYTHONPATH=" + filepath.Join(t.root, "sdk/python/src") }
+func (t tools) esbuild() string   { return filepath.Join(t.typescript, "node_modules/.bin/esbuild") }
+func (t tools) sdkModule() string { return filepath.Join(t.typescript, "dist/index.js") }
+
+// pythonPath includes the SDK's tests, which have the generator of workflows.
+func (t tools) pythonPath() string {
+	return "PYTHONPATH=" + filepath.Join(t.root, "sdk/python/src") + ":" + filepath.Join(t.root, "sdk/python/tests")
+}
 
 func (t tools) source(name string) string {
 	return filepath.Join(t.root, "jepsen/sdkload/programs", name)
@@ -48,13 +52,23 @@ func (t tools) source(name string) string {
 
 // CheckTools returns an error that says what this machine lacks for a workload.
 func CheckTools(bank bool) error {
+	if bank {
+		return checkTools("holdfast_sdk, asyncpg, django, psycopg, sqlalchemy", "'./sdk/python[dev]'")
+	}
+	return checkTools("holdfast_sdk", "./sdk/python")
+}
+
+// CheckWorkflowTools is [CheckTools] for [Workflows].
+func CheckWorkflowTools() error {
+	// Workflows need Python 3.11, which has added asyncio.taskgroups.
+	return checkTools("holdfast_sdk, sqlalchemy, asyncio.taskgroups", "'./sdk/python[sqlalchemy]'")
+}
+
+// checkTools gets the Python modules that a workload imports, and the package that provides them.
+func checkTools(modules, install string) error {
 	t, err := findTools()
 	if err != nil {
 		return err
-	}
-	modules, install := "holdfast_sdk", "./sdk/python"
-	if bank {
-		modules, install = "holdfast_sdk, asyncpg, django, psycopg, sqlalchemy", "'./sdk/python[dev]'"
 	}
 	missing := []error{t.checkImports(modules, install)}
 	_, noNode := exec.LookPath("node")
@@ -65,16 +79,6 @@ func CheckTools(bank bool) error {
 	}
 	_, noPostgres := pgtest.Find()
 	return errors.Join(append(missing, noPostgres)...)
-}
-
-// CheckWorkflowTools is [CheckTools] for [Workflows].
-func CheckWorkflowTools() error {
-	t, err := findTools()
-	if err != nil {
-		return err
-	}
-	// Workflows need Python 3.11, which has added asyncio.taskgroups.
-	return t.checkImports("holdfast_sdk, sqlalchemy, asyncio.taskgroups", "'./sdk/python[sqlalchemy]'")
 }
 
 func (t tools) checkImports(modules, install string) error {

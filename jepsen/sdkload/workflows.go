@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -22,16 +23,17 @@ import (
 )
 
 const (
-	workflowWorkers, unfinishedWorkflows = 3, 24
+	// workflowsPerClient is how many unfinished jobs each language has.
+	workflowsPerClient = 16
 	// maxContinues is how often one job is continued.
 	maxContinues = 2
 	// leastRounds is how many faults the nemeses get to inject.
 	leastRounds = 3
-	// workflowLimitKey is the LIMIT_KEY of the generator.
+	// workflowLimitKey is the limit key of both generators.
 	workflowLimitKey = "generated"
 )
 
-// workflowGoals says how often each event must occur before the load ends.
+// workflowGoals says how often each event must occur in each language before the load ends.
 var workflowGoals = map[string]int{
 	"completed": 20, "failed": 3, "cancelled": 3, "completed after a continue": 3, "worker killed": 2,
 	"received sql": 10, "received once": 3, "received limited": 3, "received signal": 3, "received question": 1,
@@ -41,10 +43,9 @@ var workflowGoals = map[string]int{
 // Workflows is the workload of that name. It shares the gateways and the faults of a [Load].
 type Workflows struct {
 	*Load
-	python language
-	// effects is the database of the SQL steps.
-	effects *sql.DB
-	// results has the reports of the client that no lane has taken yet, by job.
+	// sqlite is the database of Python's SQL steps. Those of TypeScript need PostgreSQL.
+	sqlite *sql.DB
+	// results has the reports of the clients that no lane has taken yet, by job.
 	results map[string]history.Report
 	// goals has what is left of workflowGoals, and counted the events that a replay must not count again.
 	goals   map[string]int
@@ -53,9 +54,9 @@ type Workflows struct {
 	seen    history.Workflows
 }
 
-// NewWorkflows creates the limit and the database. The caller must close the result.
+// NewWorkflows builds the programs, and creates the limit and the databases. The caller must close the result.
 func NewWorkflows(ctx context.Context, options Options) (*Workflows, error) {
-	t, err := findTools()
+	languages, err := buildLanguages(ctx, options.Dir, "workflows")
 	if err != nil {
 		return nil, err
 	}
@@ -63,40 +64,62 @@ func NewWorkflows(ctx context.Context, options Options) (*Workflows, error) {
 		return nil, fmt.Errorf("set the limit of steps: %w", err)
 	}
 	path := filepath.Join(options.Dir, "effects.db")
-	effects, err := createEffects(ctx, path)
-	if err != nil {
-		return nil, fmt.Errorf("create %s: %w", path, err)
-	}
-	env := []string{t.pythonPath() + ":" + filepath.Join(t.root, "sdk/python/tests"), "DATABASE_URL=sqlite:///" + path}
-	w := &Workflows{
-		Load:    &Load{clients: newGroup(), workers: newGroup(), latest: make(map[string]uint64), unfinished: unfinishedWorkflows},
-		python:  language{name: "python", command: []string{t.python, t.source("workflows.py")}, env: env},
-		effects: effects, results: make(map[string]history.Report), goals: maps.Clone(workflowGoals),
-	}
-	w.supervisor = newSupervisor(options, nil, w.record)
-	return w, nil
-}
-
-// createEffects creates a table in which no constraint keeps a step from committing twice.
-func createEffects(ctx context.Context, path string) (*sql.DB, error) {
-	db, err := sql.Open("sqlite", path)
+	sqlite, err := sql.Open("sqlite", path+"?_pragma=journal_mode(WAL)")
 	if err != nil {
 		return nil, err
 	}
-	_, err = db.ExecContext(ctx, "PRAGMA journal_mode = WAL; CREATE TABLE effects (job text, path text, value text)")
-	if err := errors.Join(err, worksql.CreateTables(ctx, db)); err != nil {
-		return nil, errors.Join(err, db.Close())
+	postgres, err := startDatabase(ctx)
+	if err != nil {
+		return nil, errors.Join(err, sqlite.Close())
 	}
-	return db, nil
+	python, typescript := &languages[0], &languages[1]
+	python.env = append(python.env, "DATABASE_URL=sqlite:///"+path)
+	typescript.env = append(typescript.env, "DATABASE_URL="+postgres.url())
+	w := &Workflows{
+		Load: &Load{
+			languages: languages, clients: newGroup(), workers: newGroup(),
+			latest: make(map[string]uint64), unfinished: len(languages) * workflowsPerClient,
+		},
+		sqlite: sqlite, results: make(map[string]history.Report), goals: make(map[string]int),
+	}
+	w.supervisor = newSupervisor(options, postgres, w.record)
+	for _, in := range languages {
+		for event, times := range workflowGoals {
+			w.goals[goalOf(in.name, event)] = times
+		}
+	}
+	if err := errors.Join(createEffects(ctx, sqlite, effectsTable), createEffects(ctx, postgres.pool, effectsTable+slowCommits)); err != nil {
+		return nil, errors.Join(fmt.Errorf("create the tables: %w", err), w.Close())
+	}
+	return w, nil
+}
+
+// effectsTable has no constraint that would keep a step from committing twice.
+const effectsTable = "CREATE TABLE effects (job text, path text, value text);"
+
+// slowCommits gives faults and competing inputs time to arrive during a commit in PostgreSQL.
+const slowCommits = `
+CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.03); RETURN NULL; END';
+CREATE CONSTRAINT TRIGGER delay AFTER INSERT ON effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION delay();`
+
+func createEffects(ctx context.Context, db *sql.DB, schema string) error {
+	_, err := db.ExecContext(ctx, schema)
+	return errors.Join(err, worksql.CreateTables(ctx, db))
 }
 
 // Start starts all processes. Until load is done, jobs are submitted and the workers suffer faults.
 func (w *Workflows) Start(load context.Context) {
-	client, _ := w.newProgram(load, w.python, "client", 1)
+	for _, in := range w.languages {
+		w.startLanguage(load, in)
+	}
+}
+
+func (w *Workflows) startLanguage(load context.Context, in language) {
+	client, _ := w.newProgram(load, in, "client", 1)
 	w.clients.run(func(ctx context.Context) error { return w.runClient(ctx, load, client) })
-	for number := range workflowWorkers {
-		worker, network := w.newProgram(load, w.python, "worker", number+1)
-		spacing := 8 * (number + 1) // or all workers would be restarting at once
+	for number := range workersPerLanguage {
+		worker, network := w.newProgram(load, in, "worker", number+1)
+		spacing := 12 * (number + 1) // or all workers would be restarting at once
 		w.workers.run(func(ctx context.Context) error {
 			return w.supervise(ctx, load, worker, func(p *process) syscall.Signal { return w.harm(load, p, network, spacing) })
 		})
@@ -114,7 +137,7 @@ func (w *Workflows) harm(load context.Context, p *process, network *gateway, spa
 		return syscall.SIGTERM
 	}
 	_ = p.end(syscall.SIGKILL) // supervise gets the same error
-	w.reach("worker killed")
+	w.reach(p.life.Worker, "worker killed")
 	return syscall.SIGKILL
 }
 
@@ -132,7 +155,17 @@ func (w *Workflows) awaitGenerations(load context.Context, mean int) {
 	w.await(load, func() bool { return len(w.seen.Generations) >= until })
 }
 
-func (w *Workflows) reach(goal string) {
+// languageOf returns the language with which the name of a process or job begins.
+func languageOf(name string) string {
+	prefix, _, _ := strings.Cut(name, "-")
+	return prefix
+}
+
+func goalOf(subject, event string) string { return event + " in " + languageOf(subject) }
+
+// reach counts an event of a process or job.
+func (w *Workflows) reach(subject, event string) {
+	goal := goalOf(subject, event)
 	w.update(func() {
 		w.goals[goal]--
 		if w.goals[goal] <= 0 {
@@ -165,21 +198,21 @@ func (w *Workflows) record(report history.Report) {
 		return
 	}
 	w.Load.record(report)
-	goal := fmt.Sprint(report.Type, " ", report.Kind)
-	if _, replayed := w.counted.LoadOrStore([3]string{goal, report.Job, report.Call}, true); !replayed {
-		w.reach(goal)
+	event := fmt.Sprint(report.Type, " ", report.Kind)
+	if _, replayed := w.counted.LoadOrStore([3]string{event, report.Job, report.Call}, true); !replayed {
+		w.reach(report.Job, event)
 	}
 }
 
-// runClient runs the client until ctx is done, and gives it jobs until load is done.
+// runClient runs a client until ctx is done, and gives it jobs until load is done.
 func (w *Workflows) runClient(ctx, load context.Context, client program) error {
 	p, err := w.start(client, 0)
 	if err != nil {
 		return err
 	}
 	var lanes sync.WaitGroup
-	failures := make([]error, unfinishedWorkflows)
-	for lane := range unfinishedWorkflows {
+	failures := make([]error, workflowsPerClient)
+	for lane := range workflowsPerClient {
 		lanes.Go(func() {
 			for load.Err() == nil && failures[lane] == nil {
 				failures[lane] = w.runJob(ctx, p)
@@ -195,7 +228,7 @@ func (w *Workflows) runClient(ctx, load context.Context, client program) error {
 // runJob has the client submit a job, and continue it unless it completes.
 func (w *Workflows) runJob(ctx context.Context, client *process) error {
 	seed := w.draw(1 << 48)
-	id := fmt.Sprint("seed-", seed)
+	id := fmt.Sprint(languageOf(client.life.Worker), "-", seed)
 	for continues := range 1 + maxContinues {
 		if err := json.NewEncoder(client.stdin).Encode(map[string]any{"job": id, "seed": seed, "continues": continues}); err != nil {
 			return err
@@ -207,9 +240,9 @@ func (w *Workflows) runJob(ctx context.Context, client *process) error {
 		if err := persist(ctx, func(ctx context.Context) error { return w.readGeneration(ctx, id) }); err != nil {
 			return fmt.Errorf("read job %s: %w", id, err)
 		}
-		w.reach(state)
+		w.reach(id, state)
 		if continues > 0 {
-			w.reach(state + " after a continue")
+			w.reach(id, state+" after a continue")
 		}
 		if state == "completed" || state == "running" {
 			break
@@ -247,7 +280,7 @@ func (w *Workflows) readGeneration(ctx context.Context, id string) error {
 	return nil
 }
 
-// Finish waits for the jobs and their children, and records what the cluster and the database hold.
+// Finish waits for the jobs and their children, and records what the cluster and the databases hold.
 func (w *Workflows) Finish(ctx context.Context) error {
 	finishing, cancel := context.WithTimeout(ctx, finishTimeout)
 	defer cancel()
@@ -257,7 +290,7 @@ func (w *Workflows) Finish(ctx context.Context) error {
 	}
 	// The shutdown of a worker might release a permit that has leaked.
 	permits, err := w.countPermits(ctx)
-	if err := errors.Join(err, w.workers.stop(), w.readRows(ctx)); err != nil {
+	if err := errors.Join(err, w.workers.stop(), w.readRows(ctx, w.sqlite), w.readRows(ctx, w.database.pool)); err != nil {
 		return err
 	}
 	w.seen.Missed = slices.Sorted(maps.Keys(w.goals))
@@ -278,8 +311,8 @@ func (w *Workflows) awaitIdle(ctx, finishing context.Context) error {
 	}
 }
 
-func (w *Workflows) readRows(ctx context.Context) error {
-	rows, err := w.effects.QueryContext(ctx, "SELECT job, path, value FROM effects")
+func (w *Workflows) readRows(ctx context.Context, db *sql.DB) error {
+	rows, err := db.QueryContext(ctx, "SELECT job, path, value FROM effects")
 	if err != nil {
 		return err
 	}
@@ -296,7 +329,7 @@ func (w *Workflows) readRows(ctx context.Context) error {
 
 // Close stops all processes. The context that was passed to Start must be done.
 func (w *Workflows) Close() error {
-	err := errors.Join(w.clients.stop(), w.workers.stop(), w.effects.Close())
+	err := errors.Join(w.clients.stop(), w.workers.stop(), w.sqlite.Close(), w.database.close())
 	for _, network := range w.gateways {
 		network.close()
 	}

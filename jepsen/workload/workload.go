@@ -34,7 +34,7 @@ type Workload struct {
 	Bank bool
 	// Conversations selects the Go workers and senders of that package instead.
 	Conversations bool
-	// Workflows selects its generated Python workflows.
+	// Workflows selects its generated workflows.
 	Workflows bool
 	// Lanes is the number of concurrent calls per client session, if more than one.
 	Lanes int
@@ -67,7 +67,7 @@ func All() []Workload {
 			SDKs: true, Conversations: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
 		},
 		{
-			Name: "workflows", Help: "generated Python workflows that are signaled, canceled and continued; the workers are killed, paused and partitioned too",
+			Name: "workflows", Help: "generated Python and TypeScript workflows that are signaled, canceled and continued; the workers are killed, paused and partitioned too",
 			SDKs: true, Workflows: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
 		},
 		{Name: "grants", Help: "grant, revoke, transfer and list handles, one or two at a time, and delete session scopes", turn: (*actor).grantTurn},

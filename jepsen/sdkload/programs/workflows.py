@@ -1,4 +1,4 @@
-"""The worker and the client of the workload `workflows`. Both print one report a line.
+"""The Python worker and client of the workload `workflows`. Both print one report a line.
 
 The workflows are those of the SDK's simulation. jepsen/history/workflows.go describes the reports.
 """
@@ -101,7 +101,7 @@ class World:
         return self.end_step("sql", path, value)
 
 
-@app.workflow("generated", attempts=0, backoff=BACKOFF)
+@app.workflow("generated-python", attempts=0, backoff=BACKOFF)
 async def generated(run: Run, seed: int) -> Any:
     world = World(run)
     world.report("began")
