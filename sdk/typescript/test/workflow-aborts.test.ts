@@ -85,3 +85,13 @@ test("a deploy fixes a bug in an item of a map", async (t) => {
   });
   assert.deepEqual(effects, ["get a", "put a", "get b", "put b"]);
 });
+
+test("an abort that escapes is not retried", async (t) => {
+  let runs = 0;
+  const completing = complete(t, (run) => {
+    runs = run.attempt;
+    return run.step("stopped", () => null, { signal: AbortSignal.abort() });
+  });
+  await assert.rejects(completing, /aborted/);
+  assert.equal(runs, 1);
+});

@@ -267,3 +267,16 @@ test("what cannot be durable says what to do", async () => {
   });
   await assert.rejects(app.result((await plain.submit(null)).id), { code: "invalid_step", message: /app.workflow/ });
 });
+
+test("the onAbort of streamText can save", async () => {
+  const { hang, began } = hanging();
+  let saves = 0;
+  const id = await start(async (run) => {
+    const onAbort = async () => void (await run.step("save", () => ++saves));
+    await durable(run).streamText({ model: new MockLanguageModelV4({ doStream: hang }), prompt: "Hi", onAbort }).text;
+  });
+  await began;
+  await app.cancel(id);
+  await assert.rejects(app.result(id), { code: "cancelled" });
+  assert.equal(saves, 1);
+});

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { createHash, randomUUID, subtle } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { readFile } from "node:fs/promises";
-import { createServer } from "node:http";
+import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
 import { BasicTracerProvider, BatchSpanProcessor, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
-import { outsideWorkflow, type WorkflowRun } from "holdfast-sdk";
+import { outsideWorkflow, quietInReplay, type WorkflowRun } from "holdfast-sdk";
 import pLimit from "p-limit";
 import pino from "pino";
 import winston from "winston";
@@ -68,6 +68,7 @@ test("what could wake a workflow fails on the first run, with its line", async (
     "timers/promises": [() => sleep(1), /native timer/],
     "AbortSignal.timeout": [() => AbortSignal.timeout(1), /AbortSignal\.timeout.*run\.timeout/],
     fetch: [() => fetch(url), /fetch.*run\.step/],
+    "node:http": [() => get(url), /run\.step/],
     "a query on a new connection": [() => cold.query("SELECT 1"), /database.*run\.step/],
     "a query on an open connection": [() => warm.query("SELECT 1"), /database.*run\.step/],
     "a file": [() => readFile(new URL(import.meta.url)), /a file/],
@@ -150,6 +151,7 @@ test("loggers, exporters and pure libraries cause no error", async (t) => {
     winston: () => winstonLog.info("line"),
     OpenTelemetry: () => provider.getTracer("test").startSpan("span").end(),
     outsideWorkflow: () => void outsideWorkflow(() => fetch(`${url}/metric`).catch(() => undefined)),
+    "any logger in quietInReplay": () => quietInReplay({ info: () => void get(url).on("error", String) }).info(),
     "a tick": () => new Promise((resolve) => process.nextTick(resolve)),
     "web streams": () => new Response("{}").json(),
     "a settled promise": () => settled,

@@ -218,7 +218,7 @@ test("the open and later calls of an aborted block throw its reason, and later o
   ]);
 });
 
-test("an aborted block rejects calls in 100 turns, and then drops them", async () => {
+test("an aborted block rejects calls in 100 more turns than it had calls, and then drops them", async () => {
   const id = await h.start(async (run) => {
     let errors = 0;
     const turns = Array.from({ length: 102 }, (_, index) => run.step(String(index), () => null));
@@ -228,7 +228,7 @@ test("an aborted block rejects calls in 100 turns, and then drops them", async (
     await Promise.all(turns);
     return errors;
   });
-  assert.equal(await app.result(id), 100);
+  assert.equal(await app.result(id), 101);
   assert.match(await h.warnings(id), /a loop was dropped/);
 });
 

@@ -57,7 +57,10 @@ export function streamInWorkflow(call: AgentCall, signal: AbortSignal | undefine
   let result: ReturnType<typeof ai.streamText<ai.ToolSet>> | undefined;
   const loop = async () => {
     try {
-      result = ai.streamText({ ...(prepare() as Settings), experimental_transform });
+      const settings = prepare() as Settings;
+      // Its steps would be rejected after the abort, and the AI SDK would hide that error.
+      const onAbort: Settings["onAbort"] = (event) => call.run.cleanup(() => settings.onAbort?.(event));
+      result = ai.streamText({ ...settings, onAbort, experimental_transform });
       await result.consumeStream();
     } catch (error) {
       call.stop(error);

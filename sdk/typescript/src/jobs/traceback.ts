@@ -76,7 +76,7 @@ function isApplication(frame: string | undefined): boolean {
 }
 
 /** A bundle has no directory for the SDK, so its frames cannot be told from the application's. */
-const sdkDirectory = findSdkDirectory();
+export const sdkDirectory = findSdkDirectory();
 
 /** Unlike import.meta.url, this works in CommonJS too, and has the spelling that stacks have. */
 function findSdkDirectory(): string | undefined {

@@ -35,7 +35,10 @@ export function quietInReplay<L extends object>(logger: L): L {
       return (...args: unknown[]) => {
         const call = (): unknown => Reflect.apply(member, logger, args);
         if (name === "child") return quietInReplay(call() as object);
-        return levels.has(name) && hold(call) ? undefined : call();
+        if (!levels.has(name)) return call();
+        const position = positions.getStore();
+        if (!position || position.step) return hold(call) ? undefined : call();
+        return position.workflow.replaying ? undefined : positions.run({ ...position, isLogger: true }, call);
       };
     },
     set: (_, name, value) => Reflect.set(logger, name, value),
@@ -43,8 +46,6 @@ export function quietInReplay<L extends object>(logger: L): L {
 }
 
 function hold(emit: () => unknown): boolean {
-  const position = positions.getStore();
-  if (position) return position.workflow.replaying && !position.step;
   const context = contexts.getStore();
   // The line of a leaked context may be about another job.
   if (!context || context.leaked) return false;

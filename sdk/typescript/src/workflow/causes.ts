@@ -23,5 +23,7 @@ export function isTimeout(error: unknown): boolean {
 
 /** Reports whether every replay would throw the error again, whatever is deployed. */
 export function endsJob(error: unknown): boolean {
-  return isFinal(failureOf(error, () => true)) || isTimeout(error);
+  // Workflow code has no I/O, so any abort is its own.
+  const isAbort = errorTree(error).some((link) => isError(link) && link.name === "AbortError");
+  return isAbort || isTimeout(error) || isFinal(failureOf(error, () => true));
 }

@@ -3,7 +3,6 @@ import { AsyncResource } from "node:async_hooks";
 import { Future } from "../jobs/run.js";
 import { codes } from "../values/codes.js";
 import { StepError } from "../values/errors.js";
-import { isCancellation } from "../values/failure.js";
 import type { Call } from "./calls.js";
 import { endsJob, inputsOf, standingFor } from "./causes.js";
 import { type Item, Slots } from "./items.js";
@@ -113,7 +112,7 @@ export async function mapItems<Result>(
       errors[index] = cause;
       // Later items would record a path that the corrected code does not take.
       const isRetried = !signal.aborted && workflow.cancelReason === undefined && !endsJob(cause);
-      if (isRetried && !isCancellation(cause)) workflow.end("threw", new Error(itemError, { cause }));
+      if (isRetried) workflow.end("threw", new Error(itemError, { cause }));
     }
     item.finish();
   };

@@ -1,6 +1,7 @@
 // Rejects native timers and I/O in workflow code, with their lines. A correct workflow does not depend on these checks.
 // The hooks and wrappers apply to the whole process once it runs a workflow, but act only during a turn.
 import { createHook, executionAsyncResource } from "node:async_hooks";
+import { ClientRequest } from "node:http";
 import { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 import { claimRejections, filterRejections } from "../jobs/rejections.js";
@@ -9,7 +10,7 @@ import { isPending, trackTimers } from "../runtime/timers.js";
 import { requestGuard } from "../transport/transport.js";
 import { codes } from "../values/codes.js";
 import { race } from "./groups.js";
-import { captureStack } from "./lines.js";
+import { captureStack, linesOf } from "./lines.js";
 import { guard, never, running } from "./loop.js";
 import { outsideWorkflow, positions, type Workflow } from "./workflow.js";
 
@@ -19,14 +20,13 @@ const orExempt = "If the workflow does not depend on it, as with metrics, call i
 const resources = new Map([
   ["FSREQPROMISE", "a file, or a module that is not loaded yet"],
   ["GETADDRINFOREQWRAP", "a network connection"],
-  ["HTTPCLIENTREQUEST", "an HTTP request"],
   ["PROCESSWRAP", "a subprocess"],
   ["WORKER", "a thread"],
 ]);
 /** What loggers, exporters and the abort listeners of steps do for their callers cannot influence a workflow. */
 const exemptFrames = [
   /node_modules[\\/](pino|sonic-boom|thread-stream|winston|@sentry[\\/].*transports|@opentelemetry[\\/].*exporter)/,
-  /(Span|LogRecord)Processor|node:internal[\\/]console|AbortController\.abort/,
+  /(Span|LogRecord)Processor|ExporterTransport|DerivedLogger|node:internal[\\/]console|AbortController\.abort/,
 ];
 
 type Callable = (...args: unknown[]) => unknown;
@@ -41,7 +41,8 @@ let installed = false;
 /** Returns the workflow if the caller is its own code, and not a step. */
 function caller(): Workflow | undefined {
   const position = running && positions.getStore();
-  return position && position.workflow === running && !position.step ? position.workflow : undefined;
+  if (!position || position.step || position.isLogger) return undefined;
+  return position.workflow === running ? position.workflow : undefined;
 }
 
 function stacks(): Error[] {
@@ -52,6 +53,7 @@ function stacks(): Error[] {
 /** Reports whether it has stopped the workflow. */
 function forbid(workflow: Workflow, what: string, advice = inAStep, found = stacks()): boolean {
   const text = found.map(({ stack }) => String(stack)).join("\n");
+  if (linesOf(found).length === 0) return false; // the runtime is completing what has been checked before
   if (exemptFrames.some((frame) => frame.test(text))) return false;
   workflow.reject(`workflow code cannot use ${what}`, `${advice}. ${orExempt}`, found);
   return true;
@@ -66,12 +68,12 @@ function forbidIfLeft(workflow: Workflow, object: object, isLeft: () => boolean,
 function wrap(
   owner: object,
   name: string,
-  act: (workflow: Workflow, call: Callable, args: unknown[]) => unknown,
+  act: (workflow: Workflow, call: Callable, args: unknown[], receiver: unknown) => unknown,
 ): void {
   const apply = (original: Callable, receiver: unknown, args: unknown[]) => {
     const workflow = caller();
     const isExempt = !workflow || (receiver instanceof Socket && "fd" in receiver && receiver.fd); // as stdout has
-    return isExempt ? Reflect.apply(original, receiver, args) : act(workflow, original.bind(receiver), args);
+    return isExempt ? Reflect.apply(original, receiver, args) : act(workflow, original.bind(receiver), args, receiver);
   };
   Reflect.set(owner, name, new Proxy(Reflect.get(owner, name) as Callable, { apply }));
 }
@@ -82,6 +84,11 @@ function wrapFunctions(): void {
   // A request that was sent would be repeated by every retry of the job.
   wrap(globalThis, "fetch", (workflow, call, args) =>
     forbid(workflow, "fetch") ? never() : outsideWorkflow(() => call(...args)),
+  );
+  wrap(ClientRequest.prototype, "end", (workflow, call, args, request) =>
+    forbid(workflow, "an HTTP request")
+      ? (request as ClientRequest).on("error", () => undefined).destroy()
+      : call(...args),
   );
   requestGuard.blocks = () => {
     const workflow = caller();
@@ -143,7 +150,8 @@ export function installGuards(): void {
     const workflow = caller();
     // Caches and clients unref their background timers.
     const isLeft = () => isPending(timer) && timer.hasRef();
-    if (workflow) forbidIfLeft(workflow, timer, isLeft, "a native timer", "use run.sleep or run.timeout");
+    if (workflow)
+      forbidIfLeft(workflow, timer, isLeft, "a native timer", "use run.sleep, run.timeout or the retries of a step");
   });
   // A branch that fails before it is awaited would end every worker that replays the job. Bun reports it late.
   claimRejections(() => {

@@ -1,9 +1,9 @@
 // Finds the line of the application that an error message should name.
-import { framesOf } from "../jobs/traceback.js";
+import { framesOf, sdkDirectory } from "../jobs/traceback.js";
 
 const maxFrames = 50;
 const location = /^\s*at (?:async )?(?:.*? \()?(.*:\d+)\)?$/;
-const library = /[\\/]node_modules[\\/]|^(ext|native|internal):/;
+const builtIn = /^(ext|native|internal):/;
 
 /** The line may be far below the frames of a database driver. They are formatted only if they are read. */
 export function captureStack(): Error {
@@ -14,7 +14,13 @@ export function captureStack(): Error {
   return stack;
 }
 
+/** Returns the lines that belong to neither the runtime nor the SDK. */
+export function linesOf(stacks: Error[]): string[] {
+  const lines = stacks.flatMap(framesOf).flatMap((frame) => location.exec(frame)?.[1] ?? []);
+  return lines.filter((line) => !builtIn.test(line));
+}
+
+/** In a bundle without a source map, the first line would be the SDK's own. */
 export function firstLine(stacks: Error[]): string | undefined {
-  const lines = stacks.flatMap(framesOf).map((frame) => location.exec(frame)?.[1]);
-  return lines.find((line) => line && !library.test(line));
+  return sdkDirectory && linesOf(stacks).find((line) => !/[\\/]node_modules[\\/]/.test(line));
 }

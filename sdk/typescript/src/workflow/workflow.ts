@@ -45,6 +45,8 @@ export interface Position {
   readonly item?: Item;
   /** It is undefined in workflow code. */
   readonly step?: RunningStep;
+  /** The guards ignore this code, but what it logs still belongs to the job. */
+  readonly isLogger?: boolean;
 }
 
 /** @internal */
