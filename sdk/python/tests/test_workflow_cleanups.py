@@ -219,3 +219,38 @@ def test_a_failed_workflow_warns_of_an_undo_without_await(cluster, app, kind, st
     refund, releases = warnings_of(cluster, submitted)
     assert "'refund' was dropped" in refund
     assert "'releases' was dropped" in releases
+
+
+def test_an_orphan_does_not_outlast_another_cleanup(app, kind, result, step, effects):
+    @app.workflow(kind)
+    async def job(run, _):
+        async def pay():
+            await undone.wait()
+            await step(run, "pay")
+
+        async def parent():
+            await asyncio.wait([asyncio.create_task(pay())])
+
+        async def sibling():
+            try:
+                await forever()
+            finally:
+                await step(run, "undo")
+                undone.set()
+                await step(run, "notify")
+
+        undone = asyncio.Event()
+        await asyncio.wait(map(asyncio.create_task, [parent(), sibling()]), timeout=0.001)
+
+    result(job)
+    assert effects == ["undo", "notify"]
+
+
+def test_a_bug_in_one_item_of_a_cleanup_spares_the_others(app, kind, result, step, effects):
+    @app.workflow(kind, attempts=1)
+    async def job(run, _):
+        with contextlib.suppress(KeyError), run.cleanup():
+            await run.map("undos", "ab", lambda key: step(run, {"b": "undo"}[key]), limit=1)
+
+    result(job)
+    assert effects == ["undo"]

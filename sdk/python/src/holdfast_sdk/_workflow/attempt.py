@@ -234,7 +234,7 @@ class Attempt:
             problem = (
                 f"the workflow has ended, but a task still waits at {lines.waiting_lines(loop)}"
             )
-            advice = "let its CancelledError pass or call uncancel, and clean up inside run.cleanup"
+            advice = "let it cancel its children, pass on its CancelledError, and use run.cleanup"
             self.workflow.warn(codes.STEP_HUNG, f"{problem}: {advice}")
 
     async def _fire(self, timer: str) -> None:

@@ -11,6 +11,7 @@ from .._errors import StepError
 from .calls import Call
 from .causes import add_siblings, ends_job
 from .items import Item, Slots
+from .tasks import cleanups
 from .values import error_of, value_of
 from .workflow import Workflow, position
 
@@ -133,8 +134,9 @@ class Map:
 
     async def _retry_job(self, error: Exception) -> None:
         """Later items would record a path that the corrected code does not take."""
-        workflow = self._workflow
-        if workflow.ended_at is None and workflow.cancel_reason is None:
+        workflow, task = self._workflow, asyncio.current_task()
+        unwinds = cleanups.get() or (task and task.cancelling())
+        if not unwinds and workflow.ended_at is None and workflow.cancel_reason is None:
             error.add_note("This retries the job, unless the item of run.map itself catches it.")
             workflow.error = error
             workflow.ended_at = workflow.loop.turn

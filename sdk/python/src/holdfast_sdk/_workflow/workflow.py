@@ -125,20 +125,22 @@ class Workflow:
     def _warn_of_dropped_calls(self) -> None:
         for name, coroutine in self.coroutines:
             if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
-                message = f"{name!r} was dropped, because the workflow has ended: await the call"
+                message = f"{name!r} was dropped, as the workflow has ended: await it if needed"
                 self.warn(codes.STEP_DROPPED, message)
 
     async def _end_other_tasks(self) -> None:
+        ended = set()
         while others := [task for task in self.loop.tasks if task is not self._root]:
             # A task may need its children, or the task that it is awaiting, for its cleanup.
             awaited = {task._fut_waiter for task in others if task.cleanups}  # type: ignore[attr-defined]
             orphans = [task for task in others if not task.has_parent(self._root)]
             ending = [task for task in orphans if task not in awaited] or others
             for task in ending:
-                task.end()
-            while any(task in self.loop.tasks for task in ending):
-                with contextlib.suppress(asyncio.CancelledError):  # it comes too late
-                    await asyncio.wait(ending)
+                if task not in ended:
+                    ended.add(task)
+                    task.end()
+            with contextlib.suppress(asyncio.CancelledError):  # it comes too late
+                await asyncio.wait(ending, return_when=asyncio.FIRST_COMPLETED)
         while self.loop.generators:
             with contextlib.suppress(Exception):
                 await self.loop.generators.pop().aclose()
