@@ -58,6 +58,10 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 		return nil
 	}
 	if input, ok := unnamedInputs[e.Path.Parent()]; ok {
+		// A timeout of TypeScript has a name where the others have a turn and a position.
+		if name := journal.Path(e.Path.Name()).String(); strings.Trim(name, "0123456789.") != "" {
+			input.name = name
+		}
 		// Without a scope, the row appears among the calls that it has affected.
 		return &rowChange{Key: string(e.Path), Name: input.name, Type: input.typ, State: stateCompleted}
 	}

@@ -31,7 +31,8 @@ func TestRunView_Workflow(t *testing.T) {
 			journal.Entry{Kind: journal.KindResult, Path: "flight", Value: registry.JSON("1")},
 			journal.Entry{Kind: journal.KindFired, Path: "work.sleep/1.0"},
 			journal.Entry{Kind: journal.KindFired, Path: "work.timeout/2.0"},
-			turns(1, "flight", "work.sleep/1.0", "work.timeout/2.0"),
+			journal.Entry{Kind: journal.KindFired, Path: "work.timeout/car%2Fdeadline"},
+			turns(1, "flight", "work.sleep/1.0", "work.timeout/2.0", "work.timeout/car%2Fdeadline"),
 			journal.Entry{Kind: journal.KindInterrupted, Path: "hotel", Error: &journal.Error{Message: "its function had started"}},
 			journal.Entry{Kind: journal.KindContinued, Path: "work.continue/4", Value: registry.JSON("[]")},
 			journal.Entry{Kind: journal.KindCanceled, Path: "work.cancel/5", Value: registry.JSON(`"plans have changed"`)},
@@ -41,7 +42,7 @@ func TestRunView_Workflow(t *testing.T) {
 		b.see("to clean up")
 
 		output := registry.ProcessAwaitOutput{Kind: registry.OutputCancelled}
-		journal.AddVerdict(&output, []uint64{7}, obstacle)
+		journal.AddVerdict(&output, []uint64{8}, obstacle)
 		_, err := s.CompleteProcess(t.Context(), id, output, claims[0].Lease.Fence())
 		check(t, err)
 		check(t, s.CompleteProcessLease(t.Context(), completion(claims[0])))
@@ -63,11 +64,11 @@ func TestRunView_Workflow(t *testing.T) {
 	b.see(`would not replay "release"`, "use restart", "--from work.cancel/5")
 
 	b.open("process?id=trip-1")
-	b.outlined("trip-1 .flight .sleep .timeout .hotel .continue .cancellation")
+	b.outlined("trip-1 .flight .sleep .timeout .car/deadline .hotel .continue .cancellation")
 	b.click("Continue")
 	b.see("these steps: flight and hotel.")
 	b.fill("reason", "canceled by mistake")
 	b.click("Continue job")
-	b.outlined("trip-1 .flight .sleep .timeout .hotel .continue")
+	b.outlined("trip-1 .flight .sleep .timeout .car/deadline .hotel .continue")
 	b.fine()
 }
