@@ -28,16 +28,37 @@ test("the listeners of run.signal hear of a timeout, but not of a success", asyn
   assert.deepEqual(undone, ["late"]);
 });
 
-test("a timeout releases its caller from a loop that catches it and cleans up", async (t) => {
-  const { result, warnings } = await complete(t, (run) => {
+test("a loop that keeps catching its abort gets a warning, and loses no cleanup", async (t) => {
+  let undos = 0;
+  const { warnings } = await complete(t, (run) => {
+    const undo = (i: number) => run.cleanup(() => run.step(`undo ${i}`, () => ++undos));
     const loop = async () => {
-      for (let i = 0; ; i++)
-        await run.waitFor(`try ${i}`).catch(() => run.cleanup(() => run.step(`undo ${i}`, () => i)));
+      for (let i = 0; i < 120; i++) await run.waitFor(`try ${i}`).catch(() => undo(i));
+    };
+    return run.timeout("short", 1, loop).catch(String);
+  });
+  assert.equal(undos, 120);
+  assert.match(warnings.join(), /keeps making calls.*throwIfAborted/);
+});
+
+test("a timeout releases its caller from a loop that would spin", async (t) => {
+  const { result } = await complete(t, (run) => {
+    const never = run.waitFor("never");
+    const loop = async () => {
+      for (;;) await never.catch(() => undefined);
     };
     return run.timeout("short", 1, loop).catch(String);
   });
   assert.match(String(result), /TimeoutError/);
-  assert.match(warnings.join(), /a loop was dropped.*throwIfAborted/);
+});
+
+test("a bug in one item of a cleanup does not stop the others", async (t) => {
+  const undone: string[] = [];
+  await complete(t, (run) => {
+    const undo = (name: string) => (name === "a" ? assert.fail("a bug") : run.step("undo", () => undone.push(name)));
+    return run.cleanup(() => run.map("undos", "ab", undo, { limit: 1 })).catch(String);
+  });
+  assert.deepEqual(undone, ["b"]);
 });
 
 test("a sleep that has lost a race no longer wakes the workflow", async (t) => {
@@ -62,17 +83,6 @@ test("a finished step does not retain what its function has captured", async (t)
   });
 });
 
-test("many branches that each clean up are not taken for an endless loop", async (t) => {
-  const { warnings } = await complete(t, (run) => {
-    const branch = async () => {
-      await run.waitFor("never").catch(() => run.cleanup(() => run.step("undo", () => null)));
-      await run.sleep("rejected", 1);
-    };
-    return run.timeout("short", 1, () => run.map("wide", Array(150), branch, { limit: 150 })).catch(String);
-  });
-  assert.deepEqual(warnings, []);
-});
-
 test("a deploy fixes a bug in an item of a map", async (t) => {
   const effects: string[] = [];
   await complete(t, (run) => {
@@ -94,4 +104,12 @@ test("an abort that escapes is not retried", async (t) => {
   });
   await assert.rejects(completing, /aborted/);
   assert.equal(runs, 1);
+});
+
+test("the error of a timeout has its scope and line", async (t) => {
+  const { result } = await complete(t, async (run) => {
+    const waiting = run.scope("item", () => run.timeout("reply", 1, () => run.waitFor("never")));
+    return waiting.catch((error: unknown) => (error as Error).stack);
+  });
+  assert.match(String(result), /the timeout "reply" in "item".*workflow-aborts/s);
 });

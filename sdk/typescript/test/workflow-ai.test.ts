@@ -272,7 +272,9 @@ test("the onAbort of streamText can save", async () => {
   const { hang, began } = hanging();
   let saves = 0;
   const id = await start(async (run) => {
-    const onAbort = async () => void (await run.step("save", () => ++saves));
+    const onAbort = async () => {
+      await run.step("save", () => ++saves);
+    };
     await durable(run).streamText({ model: new MockLanguageModelV4({ doStream: hang }), prompt: "Hi", onAbort }).text;
   });
   await began;

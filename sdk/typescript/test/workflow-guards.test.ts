@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { createHash, randomUUID, subtle } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { readFile } from "node:fs/promises";
-import { createServer, get } from "node:http";
+import { createServer, get, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -43,7 +43,6 @@ async function firstEnding({ app, kind }: Fixture, input: string) {
     job = await app.get(id);
     return job.state !== "running" || job.error !== undefined;
   });
-  if (job.state === "running") await app.cancel(id, { force: true });
   return job;
 }
 
@@ -69,6 +68,7 @@ test("what could wake a workflow fails on the first run, with its line", async (
     "AbortSignal.timeout": [() => AbortSignal.timeout(1), /AbortSignal\.timeout.*run\.timeout/],
     fetch: [() => fetch(url), /fetch.*run\.step/],
     "node:http": [() => get(url), /run\.step/],
+    "a request that ends late": [() => setImmediate((late) => late.end(), request(url)), /run\.step/],
     "a query on a new connection": [() => cold.query("SELECT 1"), /database.*run\.step/],
     "a query on an open connection": [() => warm.query("SELECT 1"), /database.*run\.step/],
     "a file": [() => readFile(new URL(import.meta.url)), /a file/],

@@ -162,7 +162,7 @@ for (const through of ["its option", "a block"]) {
 
 // Blocks. An assertion that fails in a workflow fails its job.
 
-test("run.signal is that of the innermost block, whose success does not abort it", async () => {
+test("run.signal is that of the innermost block", async () => {
   await h.result(async (run) => {
     const signals = new Set([run.signal]);
     const succeed = () => signals.add(run.signal);
@@ -177,7 +177,7 @@ test("run.signal is that of the innermost block, whose success does not abort it
     await run.abortable(fail).catch(nameOf);
     assert.deepEqual(
       Array.from(signals, (signal) => signal.aborted),
-      [false, false, false, false, true],
+      [false, true, true, true, true],
     );
   });
 });
@@ -216,20 +216,6 @@ test("the open and later calls of an aborted block throw its reason, and later o
     "open sleep",
     "open step",
   ]);
-});
-
-test("an aborted block rejects calls in 100 more turns than it had calls, and then drops them", async () => {
-  const id = await h.start(async (run) => {
-    let errors = 0;
-    const turns = Array.from({ length: 102 }, (_, index) => run.step(String(index), () => null));
-    await run.abortable(() => {
-      for (const turn of turns) turn.then(() => run.sleep("nap", dayMs)).catch(() => errors++);
-    });
-    await Promise.all(turns);
-    return errors;
-  });
-  assert.equal(await app.result(id), 101);
-  assert.match(await h.warnings(id), /a loop was dropped/);
 });
 
 test("a task of a limiter belongs to the block that has queued it", async () => {

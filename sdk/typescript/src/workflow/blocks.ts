@@ -14,8 +14,6 @@ export class Block {
   released = false;
   /** The turns in which it has rejected new calls since its abort. */
   readonly rejectedIn = new Set<number>();
-  /** How many calls the workflow had made by the first of them. Each may be that of a branch that has yet to end. */
-  branches: number | undefined;
   #exposed: AbortController | undefined;
 
   constructor(outer?: Block, isCleanup = false) {
@@ -30,9 +28,10 @@ export class Block {
     if (this.signal.aborted) return this.signal;
     if (!this.#exposed) {
       this.#exposed = sharedController();
-      this.signal.addEventListener("abort", () => {
-        if (!this.returned) this.#exposed?.abort(this.signal.reason);
+      this.#exposed.signal.addEventListener("abort", (event) => {
+        if (this.returned) event.stopImmediatePropagation();
       });
+      this.signal.addEventListener("abort", () => this.#exposed?.abort(this.signal.reason));
     }
     return this.#exposed.signal;
   }

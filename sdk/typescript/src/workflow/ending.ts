@@ -48,8 +48,6 @@ function warnOfLostErrors({ warnings }: Host, { unhandled, ending, cancelReason 
 
 function finalFailure(host: Host, error: unknown): wire.Failure {
   const failure = host.loggedFailure("job attempt failed", error);
-  if (isTimeout(error) && failure.code === codes.handlerFailed && !failure.causes?.length)
-    failure.code = codes.workflowTimeout;
   const causes = [...new Set(inputsOf(error))].slice(0, maxCauses);
   return { ...failure, causes, final: true, snooze: false };
 }

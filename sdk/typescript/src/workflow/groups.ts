@@ -111,7 +111,7 @@ export async function mapItems<Result>(
     } catch (cause) {
       errors[index] = cause;
       // Later items would record a path that the corrected code does not take.
-      const isRetried = !signal.aborted && workflow.cancelReason === undefined && !endsJob(cause);
+      const isRetried = !signal.aborted && !position.block.cleansUp && !endsJob(cause);
       if (isRetried) workflow.end("threw", new Error(itemError, { cause }));
     }
     item.finish();

@@ -85,11 +85,11 @@ function wrapFunctions(): void {
   wrap(globalThis, "fetch", (workflow, call, args) =>
     forbid(workflow, "fetch") ? never() : outsideWorkflow(() => call(...args)),
   );
-  wrap(ClientRequest.prototype, "end", (workflow, call, args, request) =>
-    forbid(workflow, "an HTTP request")
-      ? (request as ClientRequest).on("error", () => undefined).destroy()
-      : call(...args),
-  );
+  // Some clients end their request only after the turn. It emits no error, since they would retry that.
+  wrap(ClientRequest.prototype, "onSocket", (workflow, call, args, request) => {
+    if (forbid(workflow, "an HTTP request")) Object.assign(request as ClientRequest, { emit: () => true }).destroy();
+    return call(...args);
+  });
   requestGuard.blocks = () => {
     const workflow = caller();
     return workflow !== undefined && forbid(workflow, "a call to the cluster", `use run.spawn, or ${inAStep}`);

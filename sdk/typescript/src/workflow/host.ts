@@ -20,6 +20,7 @@ import { describe, failureFor, failureOf } from "../values/failure.js";
 import { type Encoded, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import type { Call } from "./calls.js";
+import { isTimeout } from "./causes.js";
 import { outsideWorkflow } from "./workflow.js";
 
 export const release: wire.Outcome = { release: true };
@@ -214,6 +215,8 @@ export class Host implements LeasedAttempt {
   loggedFailure(message: string, error: unknown, fields?: object, site?: Error): wire.Failure {
     const failure = this.failureOf(error);
     if (failure.snooze) return failure;
+    if (failure.code === codes.handlerFailed && !failure.causes?.length && isTimeout(error))
+      failure.code = codes.workflowTimeout;
     this.warn(message, { ...fields, code: failure.code, error });
     return this.host.tracebacks ? { ...failure, traceback: tracebackOf(error, site) } : failure;
   }

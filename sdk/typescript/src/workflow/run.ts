@@ -138,12 +138,12 @@ export class Runner implements WorkflowRun {
     const workflow = this.#workflow;
     if (typeof name !== "string") throw new TypeError("run.timeout takes a name, milliseconds and a function");
     const delay = duration("ms", Math.max(0, ms));
-    return this.abortable(() => {
-      const { controller, signal } = workflow.position.block;
-      const clear = workflow.startTimeout(name, delay, (error) => controller.abort(error));
-      workflow.blocks.onAbort([signal], clear);
-      return fn();
-    });
+    const outer = workflow.locate(name).block;
+    if (outer.signal.aborted) return workflow.rejectCall(outer.signal.reason);
+    const block = new Block(outer);
+    const clear = workflow.startTimeout(name, delay, (error) => block.controller.abort(error));
+    workflow.blocks.onAbort([block.signal], clear);
+    return this.#runBlock(block, [outer.signal], fn);
   }
 
   async cleanup<T>(fn: () => T | PromiseLike<T>): Promise<T> {

@@ -21,9 +21,10 @@ import type { Item, Slots } from "./items.js";
 import { captureStack, firstLine } from "./lines.js";
 import { never, running, runRound } from "./loop.js";
 
-/** An aborted loop that catches every error would never end. Beyond these limits, its next call does not settle. */
+/** An aborted loop that catches every error would never end its turn. Beyond this limit, its next call does not settle. */
 const maxRejectionsInTurn = 100_000;
-const maxRejectingTurns = 100;
+/** A loop that also cleans up only gets a warning, because nothing tells it from a long queue of tasks. */
+const manyRejectingTurns = 100;
 
 /** @internal */
 export interface RunningStep extends Author {
@@ -330,23 +331,23 @@ export class Workflow implements ValueChecker {
     const { step, block } = this.position;
     if (step) throw own(new Parked("a step cannot make durable calls"));
     if (this.closed) return never();
-    if (block.signal.aborted) {
-      block.rejectedIn.add(this.turn);
-      block.branches ??= this.calls.size;
+    if (block.signal.aborted) block.rejectedIn.add(this.turn);
+    const spins = ++this.#rejections > maxRejectionsInTurn;
+    if (spins || block.rejectedIn.size > manyRejectingTurns) {
+      const advice = "call run.signal.throwIfAborted() where a loop catches errors";
+      this.warnings.add(codes.stepDropped, `the workflow keeps making calls after their abort: ${advice}`);
     }
-    const turns = block.rejectedIn.size - (block.branches ?? 0);
-    if (++this.#rejections <= maxRejectionsInTurn && turns <= maxRejectingTurns) throw reason;
-    const advice = "call run.signal.throwIfAborted() where it catches errors";
-    this.warnings.add(codes.stepDropped, `a loop was dropped, because it kept making calls after its abort: ${advice}`);
-    return never();
+    if (spins) return never();
+    throw reason;
   }
 
   /** Returns a function that clears the timeout. Only a timeout that fires is stored. */
   startTimeout(name: string, ms: number, expire: (error: Error) => void, wait?: Call): () => void {
     const { scope, item } = this.position;
-    const path = this.claim(timeoutScope, childPath(scope, name), "call");
-    const message = `the timeout "${name}" has elapsed after ${ms} ms`;
-    const fire = () => expire(standingFor(new DOMException(message, "TimeoutError"), [path]));
+    const path = this.claim(timeoutScope, displayPath(childPath(scope, name)), "call");
+    const message = `the timeout "${name}"${scope && ` in "${displayPath(scope)}"`} has elapsed after ${ms} ms`;
+    const error = new DOMException(message, "TimeoutError"); // only now does the stack have the workflow's line
+    const fire = () => expire(standingFor(error, [path]));
     this.timeouts.set(path, { ms, startedMs: this.nowMs, item, wait, fire });
     return () => this.timeouts.delete(path);
   }
