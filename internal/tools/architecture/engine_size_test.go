@@ -20,7 +20,7 @@ var engines = []struct {
 }{
 	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 8295},
 	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 5535},
-	{"TypeScript", []string{"sdk/typescript/src/engine"}, 4445},
+	{"TypeScript", []string{"sdk/typescript/src/engine"}, 4436},
 }
 
 // engineSlack is how far an engine may shrink before its number has to follow, so that no room builds up.

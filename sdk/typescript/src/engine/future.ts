@@ -5,19 +5,8 @@ import type { Upload } from "../transport/large.js";
 import { type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
-import {
-  checkFrame,
-  claim,
-  clearance,
-  deliver,
-  enter,
-  knownOutcome,
-  locate,
-  openWait,
-  outcomeOf,
-  record,
-  type Site,
-} from "./calls.js";
+import { checkFrame, claim, clearance, deliver, enter, knownOutcome, locate, openWait } from "./calls.js";
+import { outcomeOf, record, type Site } from "./calls.js";
 import type { Context } from "./context.js";
 import type { Waiting } from "./exchange.js";
 import { noteDelivery } from "./undelivered.js";

@@ -179,11 +179,8 @@ export class PlainRun implements Run {
     return enter(this.#attempt, context, async () => {
       // The caller may change the object during the wait.
       const keys = Object.keys(futures);
-      const [index, value] = await select(
-        this.#attempt,
-        context,
-        Object.values<unknown>(futures) as PlainFuture<unknown>[],
-      );
+      const members = Object.values<unknown>(futures) as PlainFuture<unknown>[];
+      const [index, value] = await select(this.#attempt, context, members);
       return { key: keys[index], value };
     });
   }

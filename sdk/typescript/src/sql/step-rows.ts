@@ -11,16 +11,8 @@ import { HoldfastError } from "../values/errors.js";
 import { describe, isFinal } from "../values/failure.js";
 import { Encoded, maxDepth, maxInlineBytes, unstorable } from "../values/json.js";
 import type * as wire from "../values/wire.js";
-import {
-  type Database,
-  explainMissingSchema,
-  hasState,
-  isPool,
-  MissingSchemaError,
-  type Query,
-  select,
-  transact,
-} from "./database.js";
+import { type Database, explainMissingSchema, hasState, MissingSchemaError, type Query } from "./database.js";
+import { isPool, select, transact } from "./database.js";
 
 const currentXid = "pg_current_xact_id()::text";
 const currentSettings = "current_setting('role') AS role, current_setting('search_path') AS path";

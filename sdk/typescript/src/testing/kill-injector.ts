@@ -177,7 +177,7 @@ export class KillInjector {
 
   /** Lets the worker shut down without storing anything. */
   async #respondToDead(request: Request): Promise<Reply> {
-    if (request.method === "PollJobs") return ok({ attempts: [] });
+    if (request.method === "PollJobs") return ok({ attempts: [], workflows: true });
     const parts = request.fields.attempts ?? request.fields.leases;
     if (parts) return ok({ statuses: parts.map(() => ({ state: "lost" })) });
     return this.#forward(request); // its leases are over
