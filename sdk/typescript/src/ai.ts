@@ -7,7 +7,7 @@ import { durableModel } from "./agents/model.js";
 import { DurableTools } from "./agents/tools.js";
 import { muteAfterAbort, streamInWorkflow, workflowSettings } from "./agents/workflow.js";
 import { needsOf } from "./jobs/permits.js";
-import type { Run } from "./jobs/run.js";
+import type { Run, WorkflowRun } from "./jobs/run.js";
 
 export type { DurableOptions } from "./agents/call.js";
 export { stepOf } from "./agents/tools.js";
@@ -21,18 +21,23 @@ type AnyAgent = ToolLoopAgent<never, ToolSet>;
  */
 export interface Durable {
   generateText: typeof generateText;
-  /** Needs a workflow. Its streams get each response once that is recorded, and throw the error of the call. */
-  streamText: typeof streamText;
   /** Returns a copy of the agent. To stream its text, use the option `stream`. */
   agent<CallOptions, Tools extends ToolSet, Context extends Record<string, unknown>, Out extends Output.Output>(
     agent: ToolLoopAgent<CallOptions, Tools, Context, Out>,
   ): Pick<ToolLoopAgent<CallOptions, Tools, Context, Out>, "generate">;
 }
 
+export interface DurableInWorkflow extends Durable {
+  /** Its streams get each response once that is recorded, and throw the error of the call. */
+  streamText: typeof streamText;
+}
+
 /**
  * Returns calls whose model requests and tool calls are steps of the job. The steps are numbered, so concurrent calls
  * of a plain job each need a `name` or a `run.scope`.
  */
+export function durable(run: WorkflowRun<never>, options?: DurableOptions): DurableInWorkflow;
+export function durable(run: Run<never>, options?: DurableOptions): Durable;
 export function durable(run: Run<never>, options: DurableOptions = {}): Durable {
   const { approvalTimeoutMs, modelSteps = {}, toolSteps = {} } = options;
   if (approvalTimeoutMs !== undefined && !(approvalTimeoutMs > 0 && approvalTimeoutMs < Infinity))

@@ -27,7 +27,7 @@ const hooks = [tracing({ tracerProvider: new BasicTracerProvider() })];
 const app = new Holdfast({ env: {}, hooks, logger: { warn: () => undefined } });
 const handlers: Handler[] = [];
 const workflow = app.workflow("agent", { attempts: 1 }, (run, index: number) => handlers[index]?.(run));
-const plain = app.job("plain", (run) => durable(run).streamText({ ...loop, model: calling() }).text);
+const plain = app.job("plain", (run) => durable(run as WorkflowRun).streamText({ ...loop, model: calling() }).text);
 const shutdown = new AbortController();
 let worker: Promise<void> | undefined;
 after(() => {
