@@ -22,7 +22,7 @@ check_the_rest() {
 	step "the state machine under the race detector"
 	# The comparisons with the model make one call at a time, on states that are too small for a
 	# concurrent restore. They run at ten times the size without the race detector.
-	.ci/test -race -timeout=120m '-skip=Agrees?With(The)?Model' ./fsm/...
+	.ci/test -race -timeout=40m '-skip=Agrees?With(The)?Model' ./fsm/...
 	step "go vet without the slow tests, and of the benchmarks"
 	differ_without_slow >"$fresh/differing"
 	mapfile -t differing <"$fresh/differing"
@@ -103,7 +103,7 @@ rest=$!
 
 # These tests use no real clock. The last step runs all others.
 clockless=(./fsm/... ./api ./jepsen/{simtest,mutants,check} ./internal/core/cron ./internal/tools/{apilist,architecture,openapi})
-in_idle_time .ci/test -tags=slow -timeout=120m "${clockless[@]}" >"$fresh/clockless.log" 2>&1 &
+in_idle_time .ci/test -tags=slow -timeout=60m "${clockless[@]}" >"$fresh/clockless.log" 2>&1 &
 clockless_tests=$!
 
 step "SDKs"

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -21,18 +20,16 @@ import (
 // reaches a follower, which hands every call on, and over HTTP.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	// Under the race detector on a busy machine, a request of 2 MiB outlasts the default timeout.
-	patient := client.WithAttemptTimeout(30 * time.Second)
 	start := func(t *testing.T) *nodetest.Cluster {
 		t.Parallel()
 		return nodetest.Start(t, 3, withHTTP)
 	}
 	t.Run("through the leader", func(t *testing.T) {
 		c := start(t)
-		r := dial(t, c.Addrs(), patient)
+		r := dial(t, c.Addrs())
 		var others []registry.Registry
 		for _, addr := range c.Addrs() {
-			others = append(others, dialOnly(t, addr, patient))
+			others = append(others, dialOnly(t, addr))
 		}
 		reopen := func(registrytest.TB) registry.Registry {
 			for i := range c.Nodes {
@@ -42,7 +39,7 @@ func TestConformance(t *testing.T) {
 				c.StartNode(i, c.Dir(i))
 			}
 			c.AwaitLeader()
-			return dial(t, c.Addrs(), patient)
+			return dial(t, c.Addrs())
 		}
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Others: others, Reopen: reopen, Costly: true, Trees: true, Keys: true, Replay: true}
@@ -52,7 +49,7 @@ func TestConformance(t *testing.T) {
 		slowtest.Mark(t)
 		c := start(t)
 		follower := c.Peers[(c.AwaitLeader()+1)%len(c.Peers)]
-		r := dialOnly(t, follower.Addr, patient)
+		r := dialOnly(t, follower.Addr)
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Costly: true, Trees: true, Keys: true, Replay: true}
 		})
