@@ -10,6 +10,8 @@ import { needsOf } from "./jobs/permits.js";
 import type { Run, WorkflowRun } from "./jobs/run.js";
 
 export type { DurableOptions } from "./agents/call.js";
+export { type FollowTurnOptions, followTurn } from "./agents/chat-stream.js";
+export type { ChatOptions, Reply } from "./agents/chat-turn.js";
 export { stepOf } from "./agents/tools.js";
 
 type Settings = Parameters<typeof generateText<ToolSet>>[0];
@@ -47,9 +49,10 @@ export function durable(run: Run<never>, options: DurableOptions = {}): Durable 
 
   const generate = (settings: Settings) => {
     const call = new AgentCall(run, options);
-    return call.guard(settings.abortSignal, () => generateText(durableSettings(call, settings)));
+    return call.guard(settings.abortSignal, () => withLastSave(call, generateText(durableSettings(call, settings))));
   };
   const stream = (settings: Settings) => {
+    if (options.chat) reject("streamText in a chat", "await generateText, whose text reaches the page as it arrives");
     const call = new AgentCall(run, options, true);
     if (!call.workflow) reject("streamText in a plain job", "use app.workflow, or generateText with the option stream");
     return streamInWorkflow(call, settings.abortSignal, () => durableSettings(call, settings));
@@ -66,12 +69,32 @@ export function durable(run: Run<never>, options: DurableOptions = {}): Durable 
       const copy = new ai.ToolLoopAgent<never, ToolSet>({ ...muteAfterAbort(call, settings), prepareCall });
       return call.guard(parameters.abortSignal, () => {
         checkSettings(call, parameters);
-        return copy.generate({ ...muteAfterAbort(call, parameters), abortSignal: call.signal });
+        return withLastSave(call, copy.generate({ ...muteAfterAbort(call, parameters), abortSignal: call.signal }));
       });
     },
   });
   // The copies have the types of the originals.
   return { generateText: generate, streamText: stream, agent } as unknown as Durable;
+}
+
+function withLastSave<T extends { responseMessages: ai.ModelMessage[] }>(
+  call: AgentCall,
+  loop: Promise<T>,
+): Promise<T> {
+  const { turn } = call;
+  if (!turn) return loop;
+  return loop.then(async (result) => {
+    call.signal.throwIfAborted(); // or the messages would have the abort as the error of a tool
+    await turn.settle(result.responseMessages);
+    return result;
+  });
+}
+
+/** Appends the tool calls that stay of a chat's previous reply. */
+function promptOf({ turn }: AgentCall, { prompt, messages }: Settings): object {
+  if (!turn?.previous.length) return {};
+  const history = typeof prompt === "string" ? [{ role: "user", content: prompt }] : (prompt ?? messages);
+  return { prompt: undefined, messages: [...history, ...turn.previous] };
 }
 
 const timeoutAdvice = "set timeoutMs in modelSteps or toolSteps, or cancel the job";
@@ -108,6 +131,7 @@ function durableSettings(call: AgentCall, settings: Settings): Settings {
   const wrap = (model: LanguageModel) => durableModel(call, model, settings.prompt ?? settings.messages);
   return {
     ...muteAfterAbort(call, settings),
+    ...promptOf(call, settings),
     ...tools.settingsFor(settings),
     ...(call.workflow && workflowSettings(call, call.workflow, settings.experimental_download)),
     model: wrap(settings.model),
@@ -116,6 +140,7 @@ function durableSettings(call: AgentCall, settings: Settings): Settings {
     abortSignal: call.signal,
     prepareStep: async (step) => {
       tools.beginTurn();
+      if (call.turn && !call.signal.aborted) await call.turn.settle(step.responseMessages);
       const changes = await prepareStep?.(step);
       return changes?.model ? { ...changes, model: wrap(changes.model) } : changes;
     },

@@ -14,6 +14,7 @@ import { describe, errorTree } from "../values/failure.js";
 import type { Host } from "../workflow/host.js";
 import { Runner } from "../workflow/run.js";
 import type { Workflow } from "../workflow/workflow.js";
+import { type ChatOptions, ChatTurn } from "./chat-turn.js";
 
 export interface DurableOptions {
   /**
@@ -28,6 +29,8 @@ export interface DurableOptions {
   workflowTools?: readonly string[];
   /** An output stream of the job, which gets the model's text as it arrives. */
   stream?: string;
+  /** Makes one call of a workflow the turn of a chat, which saves its reply, and which `followTurn` can show. */
+  chat?: ChatOptions;
   /**
    * Is required for a tool call that needs approval, which becomes a question. The model is told if the answer is
    * false, or if there is none in this time.
@@ -46,6 +49,7 @@ const toolChoiceViolation = Reflect.get(ai, "ToolChoiceViolationError") as
 
 /** A replay has a new run and new frames, and so counts from 1. */
 const uses = new WeakMap<object, Map<string, number>>();
+const runsWithTurn = new WeakSet<object>();
 
 /** @internal */
 export function reject(what: string, advice: string): never {
@@ -62,14 +66,21 @@ export class AgentCall {
   readonly #plain: Attempt | undefined;
   /** The provider is asked for a stream. */
   readonly streams: boolean;
+  readonly turn: ChatTurn | undefined;
   /** The tool calls of the latest response, with their input as the model has written it. */
-  toolCalls: readonly { toolName: string; toolCallId: string; input: string }[] = [];
+  toolCalls: readonly {
+    toolName: string;
+    toolCallId: string;
+    input: string;
+    providerMetadata?: ai.ProviderMetadata;
+  }[] = [];
   #stopped = sharedController();
 
   constructor(run: Run<never>, options: DurableOptions, streams = options.stream !== undefined) {
     this.run = run;
     this.options = options;
-    this.streams = streams;
+    this.turn = options.chat && beginTurn(run, options.chat);
+    this.streams = streams || this.turn !== undefined;
     if (run instanceof Runner) ({ host: this.attempt, workflow: this.workflow } = run.internals);
     else this.attempt = this.#plain = (run as Run<never> & Pick<PlainRun, "internals">).internals;
     if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
@@ -163,6 +174,14 @@ export class AgentCall {
     // Like any call of an attempt that is over, this does not return.
     await this.#plain.call(context, () => Promise.reject(new Parked()));
   }
+}
+
+function beginTurn(run: Run<never>, options: ChatOptions): ChatTurn {
+  if (!(run instanceof Runner)) reject("a chat in a plain job", "use app.workflow");
+  if (typeof options.save !== "function") reject("a chat without a function save", "pass chat: { save }");
+  if (runsWithTurn.has(run)) reject("a second reply in one job", "make other calls without the option chat");
+  runsWithTurn.add(run);
+  return new ChatTurn(run, options);
 }
 
 /** @internal A replay would get the same response. As the last cause, it leaves the error as the handler expects it. */

@@ -2,7 +2,6 @@
 import { type LanguageModel, type ModelMessage, simulateStreamingMiddleware, wrapLanguageModel } from "ai";
 import { needsOf } from "../jobs/permits.js";
 import type { Step, StepOptions } from "../jobs/steps.js";
-import type { Stream } from "../jobs/streams.js";
 import type { Amounts } from "../values/amounts.js";
 import { codes } from "../values/codes.js";
 import { RetryableError } from "../values/errors.js";
@@ -87,15 +86,14 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
     await call.diverge(`the recorded response of "${name}" calls the tool "${tool}", which the agent lacks: ${advice}`);
   }
   call.toolCalls = response.content.filter((part) => part.type === "tool-call");
+  call.turn?.addResponse(response.content);
   return response;
 }
 
 async function requestOnce(call: AgentCall, model: Model, request: Request, options: StepOptions): Promise<Response> {
   const { run } = call;
-  const { stream } = call.options;
   try {
-    const out = stream === undefined ? undefined : run.stream(stream);
-    return await (call.streams ? streamInto(out, model, request) : model.doGenerate(request));
+    return await (call.streams ? streamInto(call, model, request) : model.doGenerate(request));
   } catch (thrown) {
     const isEarly = thrown instanceof ErrorBeforeOutput;
     const cause = isEarly ? thrown.cause : thrown;
@@ -112,11 +110,13 @@ async function requestOnce(call: AgentCall, model: Model, request: Request, opti
 class ErrorBeforeOutput extends Error {}
 
 /** Writes the text as it arrives, and returns what `doGenerate` would have, so that both have the same record. */
-async function streamInto(out: Stream | undefined, model: Model, request: Request): Promise<Response> {
+async function streamInto({ options, run, turn }: AgentCall, model: Model, request: Request): Promise<Response> {
+  const out = options.stream === undefined ? undefined : run.stream(options.stream);
   const collected: Pick<Response, "content" | "warnings" | "response"> = { content: [], warnings: [] };
   const blocks = new Map<string, Block>();
   let finish: Pick<Response, "finishReason" | "usage" | "providerMetadata"> | undefined;
   let hasOutput = false;
+  if (turn) await turn.beginRequest();
   const { stream } = await model.doStream(request);
   for await (const part of stream) {
     hasOutput ||= part.type.endsWith("-delta") ? "delta" in part && part.delta !== "" : part.type.startsWith("tool-");
@@ -136,6 +136,7 @@ async function streamInto(out: Stream | undefined, model: Model, request: Reques
         if ("delta" in part) block.text += part.delta;
         if ("citations" in part && block.type === "text") block.citations = part.citations;
         if (part.type === "text-delta") await out?.write(part.delta);
+        if (turn && "delta" in part && part.delta) await turn.write({ type, text: part.delta });
         if (part.type.endsWith("end")) blocks.delete(key);
         break;
       }

@@ -17,6 +17,7 @@ import { describe, errorTree } from "../values/failure.js";
 import { changeOf } from "../values/round-trip.js";
 import { runningSteps } from "../workflow/execution.js";
 import { type AgentCall, reject } from "./call.js";
+import type { ChatCall } from "./chat-turn.js";
 import { jsonOf, pack, unpack } from "./values.js";
 
 type Settings = Pick<Parameters<typeof generateText<ToolSet>>[0], "tools" | "toolApproval">;
@@ -29,6 +30,7 @@ type Outcome = { output: unknown } | { error: string };
 
 const maxTitleLength = 256;
 const denied = "The tool call was denied.";
+const expired = "The tool call was not approved in time.";
 
 const steps = new WeakMap<object, Step>();
 
@@ -60,6 +62,10 @@ export class DurableTools {
     if (!tools) return {};
     // A tool without `execute` is left to the caller or the provider, and so is its approval.
     const isLocal = (name: string) => tools[name]?.execute !== undefined;
+    for (const [name, { type }] of Object.entries(this.#call.turn ? tools : {})) {
+      // A call without a result would fail every later turn.
+      if (!isLocal(name) && type !== "provider") reject(`the tool "${name}" of a chat`, "give it a function execute");
+    }
     const durable = mapValues(tools, (tool, name) => (isLocal(name) ? this.#durable(name, tool) : tool));
     if (typeof toolApproval === "function") {
       const decide: typeof toolApproval = async (options) => {
@@ -95,13 +101,14 @@ export class DurableTools {
       return false;
     };
     const execute: Execute = async (input, options) => {
-      const outcome = await this.#settle(name, tool, input, options).catch((error: unknown) => {
+      const settle = this.#call.turn ? this.#settleInChat : this.#settle;
+      const outcome = await settle.call(this, name, tool, input, options).catch((error: unknown) => {
         this.#call.stop(error);
         throw error;
       });
       // eslint-disable-next-line @typescript-eslint/only-throw-error -- the model gets a string unchanged
       if ("error" in outcome) throw outcome.error;
-      return this.#isWorkflowCode(name) ? outcome.output : unpack(outcome.output);
+      return this.#outputOf(name, outcome.output);
     };
     // eslint-disable-next-line @typescript-eslint/no-deprecated
     return { ...tool, needsApproval, execute };
@@ -111,7 +118,28 @@ export class DurableTools {
     return Boolean(this.#call.workflow && this.#call.options.workflowTools?.includes(name));
   }
 
-  async #settle(name: string, tool: Tool, input: unknown, options: Options): Promise<Outcome> {
+  #outputOf(name: string, output: unknown): unknown {
+    return this.#isWorkflowCode(name) ? output : unpack(output);
+  }
+
+  async #settleInChat(toolName: string, tool: Tool, input: unknown, options: Options): Promise<Outcome> {
+    const { toolCallId } = options;
+    const { toolCalls, turn } = this.#call;
+    const providerOptions = toolCalls.find((each) => each.toolCallId === toolCallId)?.providerMetadata;
+    // The tool may change its input.
+    const copy: unknown = JSON.parse(JSON.stringify(this.#payload(toolName, toolCallId, input) ?? {}));
+    const inChat = turn?.addCall({ type: "tool-call", toolCallId, toolName, input: copy, providerOptions });
+    const outcome = await this.#settle(toolName, tool, input, options, inChat);
+    if ("error" in outcome) {
+      await inChat?.fail(outcome.error);
+    } else {
+      const output = this.#outputOf(toolName, outcome.output);
+      await inChat?.succeed(output, await tool.toModelOutput?.({ toolCallId, input, output }));
+    }
+    return outcome;
+  }
+
+  async #settle(name: string, tool: Tool, input: unknown, options: Options, inChat?: ChatCall): Promise<Outcome> {
     const call = this.#call;
     const { toolCallId } = options;
     // Every call takes all names, so their numbers do not depend on the policy.
@@ -123,13 +151,18 @@ export class DurableTools {
     const { type, reason } = (recorded ? undefined : this.#unapproved.get(keyOf(name, toolCallId))) ?? {};
     if (type === "denied" || call.hasCalled(refusal)) {
       const error = reason ? describe(`${denied} ${reason}`) : denied;
+      inChat?.decide(false);
       return call.run.step(refusal, () => ({ error }), { title: `${name}: denied` });
     }
     if (type === "user-approval" || call.hasCalled(question)) {
       const title = reason ? `${name} (${reason})` : name;
-      const denial = await call.unlessStopped(() => this.#ask(question, title, this.#payload(name, toolCallId, input)));
+      if (call.turn) await call.turn.save();
+      const ask = () => this.#ask(question, title, this.#payload(name, toolCallId, input), inChat);
+      const denial = await call.unlessStopped(ask);
+      inChat?.decide(denial === undefined, denial === expired ? expired : undefined);
       if (denial !== undefined) return { error: denial };
     }
+    if (inChat) await inChat.start();
     const { recordArguments, ...toolSteps } = call.options.toolSteps ?? {};
     const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
     const execute = async (running?: Step) => {
@@ -188,7 +221,7 @@ export class DurableTools {
   }
 
   /** Returns the text for the model, unless the call is approved. */
-  async #ask(question: string, title: string, payload: unknown): Promise<string | undefined> {
+  async #ask(question: string, title: string, payload: unknown, inChat?: ChatCall): Promise<string | undefined> {
     const call = this.#call;
     const withinMs = call.options.approvalTimeoutMs;
     if (withinMs === undefined) {
@@ -200,10 +233,11 @@ export class DurableTools {
     if (fault) return `The tool call cannot be shown to a person for approval: ${fault}.`;
     try {
       const prompt = { title: title.slice(0, maxTitleLength), payload, validate: true };
-      const approved = await call.run.ask(question, { ...prompt, schema: Boolean, withinMs });
+      const send = inChat && (({ number }: { number: number }) => inChat.ask(number));
+      const approved = await call.run.ask(question, { ...prompt, schema: Boolean, withinMs, send });
       return approved ? undefined : denied;
     } catch (error) {
-      if (error instanceof StepError && error.code === codes.noAnswer) return "The tool call was not approved in time.";
+      if (error instanceof StepError && error.code === codes.noAnswer) return expired;
       throw error;
     }
   }

@@ -47,7 +47,7 @@ export class Client {
   /** Lists, pauses and triggers the cluster's cron schedules. */
   readonly schedules = new Schedules(() => this.transport);
   /** @internal */
-  protected readonly logger: Logger;
+  readonly logger: Logger;
   /** @internal */
   protected readonly hooks: readonly Hooks[];
   #options: ConnectionOptions;
@@ -67,7 +67,7 @@ export class Client {
   }
 
   /** @internal */
-  protected get transport(): Transport {
+  get transport(): Transport {
     return (this.#transport ??= new Transport(resolveConnection(this.#options, this.logger), this.logger));
   }
 
