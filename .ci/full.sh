@@ -98,9 +98,6 @@ done
 step "linters, which ran in the idle time"
 collect "$lint" "$fresh/lint.log"
 
-in_idle_time check_the_rest >"$fresh/rest.log" 2>&1 &
-rest=$!
-
 # These tests use no real clock. The last step runs all others.
 clockless=(./fsm/... ./api ./jepsen/{simtest,mutants,check} ./internal/core/cron ./internal/tools/{apilist,architecture,openapi})
 in_idle_time .ci/test -tags=slow -timeout=60m "${clockless[@]}" >"$fresh/clockless.log" 2>&1 &
@@ -108,6 +105,10 @@ clockless_tests=$!
 
 step "SDKs"
 sdk/check
+
+# Most parts of the SDKs leave no idle time, so these checks would time out beside them.
+in_idle_time check_the_rest >"$fresh/rest.log" 2>&1 &
+rest=$!
 
 # inject_beside starts a run that collect_beside waits for. The workloads log and mixed need about half
 # a core, so two of their runs share the machine.
