@@ -1,7 +1,7 @@
 // The turns of a chat, with the class behind `useChat` as their page.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { after, test } from "node:test";
+import { after, beforeEach, test } from "node:test";
 import {
   AbstractChat,
   type ChatState,
@@ -35,13 +35,15 @@ after(() => {
   return worker;
 });
 const node = sharedNode();
+beforeEach(() => {
+  if (!worker) app.connect({ nodes: [node()], env: {} });
+  worker ??= app.work({ drainTimeoutMs: 0, signal: shutdown.signal });
+});
 
 const pay = tool({ inputSchema, execute: () => "paid" });
 const look = tool({ inputSchema, execute: () => "found" });
 
 async function submit(handler: Handler): Promise<string> {
-  if (!worker) app.connect({ nodes: [node()], env: {} });
-  worker ??= app.work({ drainTimeoutMs: 0, signal: shutdown.signal });
   return (await workflow.submit(handlers.push(handler) - 1)).id;
 }
 
