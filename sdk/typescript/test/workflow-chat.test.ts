@@ -147,6 +147,18 @@ test("each of two approvals in a row ends a response", async () => {
   assert.deepEqual(page.shown, ["|", "tool-pay output-available", "|", "tool-pay approval-requested"]);
   await page.answer(true);
   assert.deepEqual(page.shown.slice(3), ["tool-pay output-available", "|", 'text ["paid","paid"]']);
+  await page.sendMessage(); // as after a lost connection
+  assert.deepEqual(page.shown, (await Page.open(id)).shown);
+});
+
+test("the saved messages have bytes in base64, and no response with only reasoning", async () => {
+  const file = { type: "file", mediaType: "image/png", data: { type: "data", data: Buffer.from("png") } } as const;
+  const draw = tool({ inputSchema, execute: () => "drawn", toModelOutput: () => ({ type: "content", value: [file] }) });
+  const thought = { ...finish, content: [{ type: "reasoning", text: "Well" } as const], warnings: [] };
+  const doGenerate = [await calling("draw").doGenerate({ prompt: [] }), thought];
+  const { id, saved } = await start(streaming(new MockLanguageModelV4({ doGenerate })), { draw });
+  await app.result(id);
+  assert.match(JSON.stringify(saved().messages.at(-1)), /"data":"cG5n"/);
 });
 
 test("a retried request replaces its text and reasoning", async () => {

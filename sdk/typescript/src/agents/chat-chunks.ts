@@ -9,10 +9,13 @@ export class Page {
   readonly tools = new Map<string, ToolPart>();
   /** The page has all text up to this tool call. */
   #shownUntil: string | undefined;
+  /** The page has the start of a later response, as after a lost connection. */
+  #hasPartialResponse: boolean;
   #request: number | undefined;
   #openText: "text" | "reasoning" | undefined;
 
   constructor(parts: readonly { type: string }[]) {
+    this.#hasPartialResponse = parts.findLastIndex(isTool) < parts.length - 1;
     for (const part of parts.filter(isTool)) {
       this.tools.set(part.toolCallId, part);
       this.#shownUntil = part.toolCallId;
@@ -30,7 +33,8 @@ export class Page {
       const isRetry = event.index !== undefined && event.index === this.#request;
       this.#request = event.index;
       yield* this.#closeText();
-      yield { type: isRetry ? "reset-step" : "start-step" };
+      yield { type: isRetry || this.#hasPartialResponse ? "reset-step" : "start-step" };
+      this.#hasPartialResponse = false;
     } else if (event.type === "text" || event.type === "reasoning") {
       const { type, text } = event;
       if (this.#openText !== type) {

@@ -97,7 +97,7 @@ export class ChatTurn {
 
   /** Takes the AI SDK's own messages, before a request and at the end. */
   settle(messages: ModelMessage[]): Promise<unknown> {
-    this.#settled = [...messages];
+    this.#settled = messages.filter((message) => !isOnlyReasoning(message));
     this.#texts = [];
     this.#calls = [];
     return this.#changed ? this.save() : Promise.resolve();
@@ -119,7 +119,7 @@ export class ChatTurn {
     this.#revision = Math.max(this.#revision + 1, this.#run.now().getTime());
     const parts = this.#parts.map((part) => (isTool(part) && isOpen(part) ? unfinished(part) : part));
     const messages = [...this.previous, ...this.#settled, ...this.#latestMessages()];
-    const reply = JSON.stringify({ messages, parts, revision: this.#revision });
+    const reply = JSON.stringify({ messages, parts, revision: this.#revision }, bytesAsBase64);
     await this.#run.step(`save #${++this.#saves}`, async () => {
       await this.#options.save(JSON.parse(reply) as Reply);
     });
@@ -135,6 +135,16 @@ export class ChatTurn {
       { role: "tool", content: results },
     ];
   }
+}
+
+/** A provider may reject such a response in a history. It is what remains if the output tokens run out. */
+function isOnlyReasoning({ content }: ModelMessage): boolean {
+  return typeof content !== "string" && content.every(({ type }) => type === "reasoning");
+}
+
+function bytesAsBase64(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  const original = this[key]; // before the `toJSON` of a Buffer
+  return original instanceof Uint8Array ? Buffer.from(original).toString("base64") : value;
 }
 
 /** @internal A tool call, as the page and the model know it. */

@@ -156,7 +156,6 @@ export class DurableTools {
     }
     if (type === "user-approval" || call.hasCalled(question)) {
       const title = reason ? `${name} (${reason})` : name;
-      if (call.turn) await call.turn.save();
       const ask = () => this.#ask(question, title, this.#payload(name, toolCallId, input), inChat);
       const denial = await call.unlessStopped(ask);
       inChat?.decide(denial === undefined, denial === expired ? expired : undefined);
