@@ -1,0 +1,51 @@
+// Submits and cancels the turns of a chat, in the web process.
+import { codes, type Job } from "holdfast-sdk";
+import * as history from "./history.ts";
+import type { Chat } from "./history.ts";
+import { app, spendingKey, turn } from "./turn.ts";
+
+const stalls: unknown[] = [codes.replayDiverged, codes.stepChanged, codes.notDeterministic];
+
+// region send
+export async function send(chat: Chat, message: string, text: string) {
+  history.addTurn(chat, message, text); // with the ID of its job
+  await submitSaved();
+  await cancelBlocking(chat);
+}
+
+/** The table is an outbox. A job's ID is an idempotency key, so this can be repeated after a crash. */
+export async function submitSaved() {
+  for (const { job, chat, user } of history.unsubmitted()) {
+    await turn.submit({ user }, { id: job, serialKey: `chat/${chat}`, labels: { chat, user } });
+    history.markSubmitted(job);
+  }
+}
+
+/** A message queues behind a running turn, but not behind one that could wait for days. */
+export async function cancelBlocking(chat: Chat) {
+  const jobs = await unfinished(chat);
+  for (const { id, view, error } of jobs.slice(0, -1)) {
+    const waits = view?.waits.some(({ type, name }) => type === "answer" || name === spendingKey(chat.user));
+    const stalled = view?.phase === "backing_off" && stalls.includes(error?.code);
+    if (waits || stalled) await cancel(id, "the user has sent another message");
+  }
+}
+// endregion
+
+export async function stop(chat: Chat) {
+  await submitSaved();
+  const jobs = await unfinished(chat);
+  // Newest first, or the end of one turn would start the next.
+  for (const { id } of jobs.toReversed()) await cancel(id, "the user has stopped the reply");
+}
+
+/** Returns the chat's unfinished jobs, oldest first. */
+export async function unfinished(chat: Chat): Promise<Job[]> {
+  const jobs = await Array.fromAsync(app.jobs({ kind: turn.kind, labels: { chat: chat.id } }));
+  return history.turns(chat).flatMap(({ job }) => jobs.filter(({ id }) => id === job));
+}
+
+async function cancel(job: string, reason: string) {
+  await app.cancel(job, { reason });
+  await app.wait(job); // for its last save
+}
