@@ -19,10 +19,12 @@ with importing(OPENAI_AGENTS):
     from agents.run_config import RunOptions
     from typing_extensions import Unpack
 
+    from ._agents.chat_turn import Turn
     from ._agents.openai_model import DurableModel, DurableProvider
     from ._agents.openai_settings import Settings, current_position, reject, verdict_fields
     from ._agents.openai_tools import durable_tool
     from ._agents.openai_traces import adapt_traces
+    from ._agents.openai_turn import OpenAIDraft
     from ._agents.records import Where, names_in, with_tool_call
     from ._agents.steps import agent_step, check_settings, locate, warning_of_repeats
     from ._agents.tasks import note_run_task
@@ -89,20 +91,30 @@ class HoldfastRunner:
         self,
         agent: Agent[_Context],
         input: str | list[TResponseInputItem],
+        *,
+        chat: Turn | None = None,
         **options: Unpack[RunOptions[_Context]],
     ) -> RunResult:
         """Calls `Runner.run` with copies of the agent and of those that it hands off to.
+
+        With `chat`, the run is the reply to the last message of `input`. That needs a workflow.
 
         Raises StepError if a step has failed for good, and PermanentError with the code
         "invalid_step" for a feature whose effects a replay would repeat.
         """
         where = locate()
-        if where is None:
+        if where is None and chat is None:
             return await agents.Runner.run(agent, input, **options)
         given = options.get("run_config")
         config = RunConfig(**given) if isinstance(given, dict) else given or RunConfig()
         _check_run(where, input, options, config)
-        settings = dataclasses.replace(self._settings, name=self._settings.name or agent.name)
+        draft = OpenAIDraft(chat, config) if chat else None
+        if draft and draft.messages:
+            input = agents.ItemHelpers.input_to_new_input_list(input) + copy.deepcopy(
+                draft.messages
+            )
+        name = self._settings.name or agent.name
+        settings = dataclasses.replace(self._settings, name=name, draft=draft)
         copies = _Copies(settings, input)
         options["run_config"] = copies.config(config)
         try:
@@ -128,15 +140,20 @@ async def _run(
 ) -> RunResult:
     note_run_task()
     try:
-        return await agents.Runner.run(agent, input, **options)
+        result = await agents.Runner.run(agent, input, **options)
     except Exception:
         # The framework cancels the other calls, but leaves a slow one behind, like a `def` tool.
         if settings.tool_tasks:
             await asyncio.wait(settings.tool_tasks)
         raise
+    if settings.draft:
+        await settings.draft.settle(item.raw_item for item in result.new_items)
+    return result
 
 
-def _check_run(where: Where, input: object, options: RunOptions[Any], config: RunConfig) -> None:
+def _check_run(
+    where: Where | None, input: object, options: RunOptions[Any], config: RunConfig
+) -> None:
     if isinstance(where, Position) and asyncio.get_running_loop() is not where.frame.attempt.loop:
         reject("an agent on an event loop of its own", "use an async handler")
     if isinstance(input, agents.RunState):

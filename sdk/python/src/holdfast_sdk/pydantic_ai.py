@@ -96,6 +96,13 @@ with importing(PYDANTIC_AI):
         has_version_or_budget,
     )
     from ._agents.pydantic_results import ResultCodec, ToolUsage, with_own_usage
+    from ._agents.pydantic_turn import (
+        HoldfastChat,
+        chat_call,
+        draft_of,
+        find_capability,
+        write_to_chat,
+    )
     from ._agents.pydantic_usage import MONEY, cost_in, estimate_of, usage_in
     from ._agents.records import Where, with_tool_call
     from ._agents.steps import (
@@ -122,7 +129,7 @@ with importing(PYDANTIC_AI):
     from ._workflow.guards import forbid_sharing
     from ._workflow.loop import running
 
-__all__ = ["HoldfastDurability"]
+__all__ = ["HoldfastChat", "HoldfastDurability"]
 
 check_private_names(
     PYDANTIC_AI,
@@ -130,6 +137,7 @@ check_private_names(
     "_build_mcp_toolset",
     "_durable_model_scope",
     "_durable_run_context",
+    "_model_stream_event_handler",
     "_registered_models",
 )
 
@@ -204,7 +212,8 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         self._approval_timeout = approval_timeout
         self._has_own_handler = event_stream_handler is not None
         if stream is not None:
-            event_stream_handler = _streaming(stream, event_stream_handler)
+            tee = functools.partial(_write_text, stream)
+            event_stream_handler = _streaming(tee, event_stream_handler)
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
         self._step_options = RoleBasedOperationConfig[StepOptions](
             model=model_steps or {}, tool=tool_steps or {}, event={}, capability={}
@@ -279,6 +288,10 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         toolset._enters_wrapped = lambda: not running()
         return toolset
 
+    def _model_stream_event_handler(self) -> EventStreamHandler[AgentDepsT] | None:
+        handler = super()._model_stream_event_handler()
+        return handler if isinstance(locate(), Position) else _streaming(write_to_chat, handler)
+
     def _durable_run_context(self, ctx: RunContext[AgentDepsT]) -> RunContext[AgentDepsT]:
         return super()._durable_run_context(with_own_usage(ctx))
 
@@ -327,6 +340,12 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         with own_scope(name) if tool.durable is False else nullcontext():
             return await super().wrap_tool_execute(ctx, **options)
 
+    async def on_tool_execute_error(self, ctx: RunContext[AgentDepsT], **options: Any) -> Any:
+        """Precedes the application's hooks, which may turn the error's text into a result."""
+        if call := chat_call(ctx, options["call"]):
+            call.fail()
+        return await super().on_tool_execute_error(ctx, **options)
+
     async def wrap_output_process(
         self,
         ctx: RunContext[AgentDepsT],
@@ -350,27 +369,31 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         return backend
 
 
-def _streaming(
-    name: str, handler: EventStreamHandler[AgentDepsT] | None
-) -> EventStreamHandler[AgentDepsT]:
-    """Returns a handler that writes the model's text, and passes all events on to `handler`."""
+async def _write_text(
+    name: str, _: RunContext[Any], events: AsyncIterable[AgentStreamEvent]
+) -> AsyncIterator[AgentStreamEvent]:
+    where = locate()
+    out = stream_at(where, name) if where else None
+    async for event in events:
+        match event:
+            case (
+                PartStartEvent(part=TextPart(content=text))
+                | PartDeltaEvent(delta=TextPartDelta(content_delta=text))
+            ) if out:
+                out.write(text)
+        yield event
 
-    async def tee(events: AsyncIterable[AgentStreamEvent]) -> AsyncIterator[AgentStreamEvent]:
-        where = locate()
-        out = stream_at(where, name) if where else None
-        async for event in events:
-            match event:
-                case (
-                    PartStartEvent(part=TextPart(content=text))
-                    | PartDeltaEvent(delta=TextPartDelta(content_delta=text))
-                ) if out:
-                    out.write(text)
-            yield event
+
+def _streaming(
+    tee: Callable[..., AsyncIterator[AgentStreamEvent]],
+    handler: EventStreamHandler[AgentDepsT] | None,
+) -> EventStreamHandler[AgentDepsT]:
+    """Returns a handler that passes all events through `tee`, and on to `handler`."""
 
     async def handle(
         context: RunContext[AgentDepsT], events: AsyncIterable[AgentStreamEvent]
     ) -> None:
-        teed = tee(events)
+        teed = tee(context, events)
         if handler:
             await handler(context, teed)
         async for _ in teed:
@@ -408,6 +431,8 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             body = functools.partial(usage.measure, body)
 
         async def function(*_: object) -> Any:
+            if is_request and (draft := draft_of(context)):
+                draft.begin_request()
             loop = agent_loop if isinstance(where, Position) else asyncio.get_running_loop()
             return await run_on(loop, lambda: _run_body(body, is_request, context, options))
 
@@ -563,10 +588,7 @@ def _pause_for(error: Exception) -> float:
 
 def _falls_back(context: RunContext[Any]) -> bool:
     """Another model then takes over at once from one whose response is empty or invalid."""
-    capabilities: list[AbstractCapability[Any]] = []
-    if context.root_capability:
-        context.root_capability.apply(capabilities.append)
-    return any(isinstance(each, ModelFallback) for each in capabilities)
+    return find_capability(context, ModelFallback) is not None
 
 
 def _is_final(error: Exception, retry_garbled: bool) -> bool:

@@ -23,6 +23,7 @@ from .errors import is_account_problem, reports_rate_limit
 from .openai_chat import with_checked_responses
 from .openai_settings import Settings, current_position, reject
 from .openai_tools import check_durable
+from .openai_turn import DELTAS
 from .records import REQUEST, RequestRecord, digest_of, names_in
 from .steps import (
     BYTES_PER_TOKEN,
@@ -61,6 +62,7 @@ class DurableModel(Model):
     def __init__(self, model: Model, settings: Settings, prompt: _Input) -> None:
         """`prompt` is the input of the run, which tells its records from those of another."""
         self._model, self._settings = model, settings
+        self._streams = settings.stream is not None or settings.draft is not None
         self._prompt = digest_of(_latest_user_text(prompt))
 
     def get_default_model_settings(self) -> ModelSettings | None:
@@ -90,7 +92,7 @@ class DurableModel(Model):
             check_durable(tool)
         if model_settings.timeout is not None:
             reject("the timeout in ModelSettings", 'pass model_steps={"timeout": ...}')
-        if self._settings.stream is not None and model_settings.include_usage is None:
+        if self._streams and model_settings.include_usage is None:
             model_settings = dataclasses.replace(model_settings, include_usage=True)
         args = system_instructions, input, model_settings, tools, output_schema, handoffs, tracing
 
@@ -122,6 +124,11 @@ class DurableModel(Model):
                 request.note_response(_tools_called_in(record))
             return record
 
+        if draft := self._settings.draft:
+            await draft.settle(input)
+            response = _response_in(await agent_step(where, name, send, (), options, {}))
+            draft.add_items(response.to_input_items(), handoffs)
+            return response
         if request is None:
             return _response_in(await agent_step(where, name, send, (), options, {}))
         request.check_prompt()
@@ -134,14 +141,19 @@ class DurableModel(Model):
     ) -> ModelResponse:
         """Adds the types of a stream's events to `events`."""
         model = with_checked_responses(self._model)
-        if self._settings.stream is None:
+        if not self._streams:
             return await model.get_response(*args, **extras)
-        out = stream_at(current_position(), self._settings.stream)
+        stream, draft = self._settings.stream, self._settings.draft
+        out = None if stream is None else stream_at(current_position(), stream)
+        if draft:
+            draft.begin_request()
         response, items = None, []
         async for event in model.stream_response(*args, **extras):
             if getattr(event, "delta", None) != "":
                 events.add(event.type)
-            if event.type == "response.output_text.delta":
+            if draft and event.type in DELTAS and (text := getattr(event, "delta", "")):
+                draft.write({"type": DELTAS[event.type], "text": text})
+            if out and event.type == "response.output_text.delta":
                 out.write(event.delta)
             elif event.type == "response.output_item.done":
                 items.append(event.item)

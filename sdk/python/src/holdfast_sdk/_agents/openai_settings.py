@@ -1,16 +1,15 @@
 """What the parts of the integration with the OpenAI Agents SDK share."""
 
 import asyncio
-import json
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
-
-from pydantic_core import to_jsonable_python
 
 from .. import codes
 from .._errors import PermanentError
 from .._jobs.options import StepOptions
 from .._values.codec import Duration
+from .chat_turn import json_of
+from .openai_turn import OpenAIDraft
 from .records import Where
 from .steps import locate
 
@@ -25,6 +24,7 @@ class Settings:
     stream: str | None
     approval_timeout: Duration | None
     workflow_tools: frozenset[str]
+    draft: OpenAIDraft | None = None
     tool_tasks: set[asyncio.Task[Any]] = field(default_factory=set, init=False)
     """The tasks of the tool calls in flight. Each run has a copy of the settings."""
 
@@ -42,5 +42,4 @@ def current_position() -> Where:
 
 def verdict_fields(verdict: object) -> Any:
     """Returns the JSON from which the output of a guardrail is rebuilt."""
-    fields = to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")
-    return json.loads(json.dumps(fields), parse_constant=lambda _: None)  # NaN, as for a score
+    return json_of(vars(verdict))

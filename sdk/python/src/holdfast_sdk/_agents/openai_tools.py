@@ -4,6 +4,7 @@ import asyncio
 import copy
 import functools
 import json
+from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -26,7 +27,9 @@ from .._jobs.prompts import MAX_TITLE_BYTES
 from .._jobs.tracebacks import traceback_of
 from .._runtime.io import log
 from .._values.codec import Message
+from .chat_turn import ChatCall, json_of
 from .openai_settings import Settings, current_position, reject, verdict_fields
+from .openai_turn import parse
 from .records import APPROVE, Where, names_in, path_in, with_tool_call
 from .steps import (
     EXPIRED,
@@ -106,6 +109,26 @@ class _Calls:
         return agents.ToolGuardrailFunctionOutput(**verdicts.pop(0))
 
     async def call(self, context: ToolContext[Any], arguments: str) -> Any:
+        draft = self._settings.draft
+        if draft is None:
+            return (await self._call(context, arguments, None))["output"]
+        in_chat = draft.calls[context.tool_call_id]
+        in_chat.show()
+        record = await self._call(context, arguments, in_chat)
+        assert context.tool_call is not None
+        in_chat.result.update(
+            agents.ItemHelpers.tool_call_output_item(context.tool_call, record["output"])
+        )
+        if "shown" in record:
+            in_chat.succeed(record["shown"])
+        else:
+            in_chat.fail()
+        await draft.save()
+        return record["output"]
+
+    async def _call(
+        self, context: ToolContext[Any], arguments: str, in_chat: ChatCall | None
+    ) -> Any:
         where, agent = current_position(), self._settings.name
         if isinstance(where, Position) and (task := asyncio.current_task()):
             self._settings.tool_tasks.add(task)
@@ -115,9 +138,11 @@ class _Calls:
         question = names.take(with_tool_call(agent + APPROVE, call_id))
         step = names.take(with_tool_call(f"{agent}__function.call_tool", call_id))
         if await self._needs_approval(where, question, step, context):
-            denial = await self._ask(where, question, arguments)
+            denial = await self._ask(where, question, arguments, in_chat)
             if denial is not None:
-                return self._error_output(denial)
+                return {"output": self._error_output(denial)}
+        if in_chat:
+            await in_chat.start("output")
 
         shared = context.usage
         hints = Message()
@@ -140,14 +165,14 @@ class _Calls:
             is_sync = getattr(self._tool.on_invoke_tool, _SYNC_MARKER, False)
             body = tool_step(function, is_sync, "its name in the runner's workflow_tools")
             # The function does not need the arguments, but the step may record them.
-            record = await agent_step(where, step, body, (_parse(arguments),), options, hints)
+            record = await agent_step(where, step, body, (parse(arguments),), options, hints)
         else:
             with own_scope(with_tool_call(self._tool.name, call_id)):
                 record = await self._invoke(context, arguments, hints)
         self._verdicts[context] = record["verdicts"]
         if "usage" in record:
             shared.add(_USAGE.validate_python(record["usage"]))
-        return record["output"]
+        return record
 
     async def _needs_approval(
         self, where: Where, question: str, step: str, context: ToolContext[Any]
@@ -169,34 +194,50 @@ class _Calls:
             return False
         return policy.outcome != "invoke"
 
-    async def _ask(self, where: Where, question: str, arguments: str) -> str | None:
+    async def _ask(
+        self, where: Where, question: str, arguments: str, in_chat: ChatCall | None
+    ) -> str | None:
         """Returns the text for the model, unless the call is approved."""
-        timeout, payload = self._settings.approval_timeout, _parse(arguments)
+        timeout, payload = self._settings.approval_timeout, parse(arguments)
         if timeout is None:
             reject(f"the approval of {self._tool.name!r}", "pass approval_timeout to the runner")
         if problem := why_not_shown(payload):
             return problem
         title = truncate(self._tool.qualified_name, MAX_TITLE_BYTES)
-        answer = await ask_approval(where, question, timeout, title, payload)
+        ask = in_chat.ask if in_chat else ask_approval
+        answer = await ask(where, question, timeout, title, payload)
         if answer is None:
             return EXPIRED
         return None if answer else _DENIED
 
     async def _invoke(self, context: ToolContext[Any], arguments: str, hints: Message) -> Any:
         tool = copy.copy(self._tool)
-        set_function_tool_failure_error_function(tool, functools.partial(self._describe, hints))
+        is_shown = self._settings.draft is not None
+
+        def hide(describe: Callable[..., Any], *args: object) -> Any:
+            """The framework returns the text of an error like any other output."""
+            nonlocal is_shown
+            is_shown = False
+            return describe(*args)
+
+        set_function_tool_failure_error_function(
+            tool, functools.partial(hide, self._describe, hints)
+        )
+        if is_shown:
+            on_timeout = tool.timeout_error_function or (lambda _, error: str(error))
+            tool.timeout_error_function = functools.partial(hide, on_timeout)
         try:
             output = await invoke_function_tool(
                 function_tool=tool, context=context, arguments=arguments
             )
-            return storable(await self._record_of(context, output, hints))
+            return storable(await self._record_of(context, output, hints, is_shown))
         except agents.ToolTimeoutError:
             raise
         except agents.AgentsException as error:  # a retry would get the same arguments
             raise PermanentError(type(error).__name__, text_of(error)) from error
 
     async def _record_of(
-        self, context: ToolContext[Any], output: object, hints: Message
+        self, context: ToolContext[Any], output: object, hints: Message, is_shown: bool
     ) -> Message:
         """Guardrails need the tool's own value, and what they reject must not be stored."""
         assert isinstance(context.agent, agents.Agent)
@@ -209,7 +250,12 @@ class _Calls:
                 hints.clear()  # a traceback quotes the error
                 # The output counts only if a deploy has removed the guardrail.
                 return {"output": verdict.behavior.get("message", ""), "verdicts": verdicts}
-        return {"output": self._as_sent(context, output), "verdicts": verdicts}
+        record = {"output": self._as_sent(context, output), "verdicts": verdicts}
+        if is_shown and isinstance(record["output"], list):  # the page of a chat gets no files
+            record["shown"] = "".join(part.get("text", "") for part in record["output"])
+        elif is_shown:
+            record["shown"] = json_of(output)
+        return record
 
     async def _describe(
         self, hints: Message, context: agents.RunContextWrapper[Any], error: Exception
@@ -273,10 +319,3 @@ def _added(before: Any, after: Any) -> Any:
         case int(), int():
             return after - before
     return after
-
-
-def _parse(arguments: str) -> object:
-    try:
-        return json.loads(arguments)
-    except (ValueError, RecursionError):
-        return arguments

@@ -20,7 +20,9 @@ from .._engine.frames import Position, position
 from .._errors import text_of, truncate
 from .._jobs.prompts import MAX_TITLE_BYTES
 from .._values.codec import Duration
+from .chat_turn import ChatCall
 from .pydantic_replay import ToolCall
+from .pydantic_turn import chat_call
 from .records import APPROVE, Where, names_in, with_tool_call
 from .steps import EXPIRED, abort_without_timeout, ask_approval, locate, why_not_shown
 from .tasks import loop_of, run_on
@@ -52,7 +54,7 @@ class Approvals(AbstractCapability[Any]):
             metadata = requests.metadata
             return await asyncio.gather(
                 *(
-                    self._decide(where, part, metadata.get(part.tool_call_id) or {})
+                    self._decide(ctx, where, part, metadata.get(part.tool_call_id) or {})
                     for part in requests.approvals
                 )
             )
@@ -62,7 +64,7 @@ class Approvals(AbstractCapability[Any]):
         return requests.build_results(approvals=dict(zip(ids, decisions, strict=True)))
 
     async def _decide(
-        self, where: Where, part: ToolCallPart, metadata: Mapping[str, Any]
+        self, ctx: RunContext[Any], where: Where, part: ToolCallPart, metadata: Mapping[str, Any]
     ) -> bool | ToolDenied:
         if isinstance(where, Position):
             call = ToolCall(where, self.agent_name, part.tool_call_id)
@@ -79,13 +81,17 @@ class Approvals(AbstractCapability[Any]):
         arguments = part.args_as_dict()
         if problem := why_not_shown(arguments):
             return ToolDenied(problem)
-        return await self._ask(where, name, _title_of(part.tool_name, metadata), arguments)
+        title = _title_of(part.tool_name, metadata)
+        return await self._ask(where, name, title, arguments, chat_call(ctx, part))
 
-    async def _ask(self, where: Where, name: str, title: str, payload: object) -> bool | ToolDenied:
+    async def _ask(
+        self, where: Where, name: str, title: str, payload: object, in_chat: ChatCall | None = None
+    ) -> bool | ToolDenied:
         if self._timeout is None:
             assert isinstance(where, Position)  # only `guard` asks without a timeout
             abort_without_timeout(where, name)
-        answer = await ask_approval(where, name, self._timeout, title, payload)
+        ask = in_chat.ask if in_chat else ask_approval
+        answer = await ask(where, name, self._timeout, title, payload)
         return ToolDenied(EXPIRED) if answer is None else answer
 
     async def guard(self, running: ToolCall, step: str, approved: bool) -> None:

@@ -129,18 +129,23 @@ def why_not_shown(arguments: object) -> str | None:
 
 
 async def ask_approval(
-    where: Where, name: str, timeout: Duration, title: str, arguments: object
+    where: Where,
+    name: str,
+    timeout: Duration,
+    title: str,
+    arguments: object,
+    send: Callable[[int], object] = lambda _: None,
 ) -> bool | None:
     """Returns None if there is no answer in time."""
     prompt = Prompt(title=title, payload=arguments, validate=True)
     try:
         if isinstance(where, Position):
             approved: bool = await _steps.ask(
-                attempt_of(where.frame), where, name, bool, lambda _: None, timeout, prompt
+                attempt_of(where.frame), where, name, bool, send, timeout, prompt
             )
         else:
             approved = await run_at(where).ask(
-                name, bool, timeout=timeout, title=title, payload=arguments, validate=True
+                name, bool, send, timeout=timeout, title=title, payload=arguments, validate=True
             )
     except StepError as error:
         if error.code != codes.NO_ANSWER:
