@@ -20,6 +20,8 @@ async def respond(
             reply = f"I have {receipt}."
         case ToolReturnPart():
             reply = "Sorry, the refund was not approved."
+        case _ if len(messages) > 1:
+            reply = "Is there anything else?"
         case _:
             reply = "Which order is this about?"
     for word in re.findall(r"\S+ ?", reply):

@@ -2,14 +2,16 @@
 
 import os
 
+from sqlalchemy import JSON, BigInteger, UniqueConstraint
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from holdfast_sdk import Holdfast
+from holdfast_sdk.chat import Reply
 from holdfast_sdk.sqlalchemy import AsyncDatabase
 
 engine = create_async_engine(os.environ.get("DATABASE_URL", "sqlite+aiosqlite:///support.db"))
-sessions = async_sessionmaker(engine)
+sessions = async_sessionmaker(engine, expire_on_commit=False)
 app = Holdfast()
 db = AsyncDatabase(app, sessions)
 
@@ -18,11 +20,20 @@ class Base(DeclarativeBase):
     pass
 
 
-class Ticket(Base):
-    __tablename__ = "tickets"
+class Message(Base):
+    """A message of a customer, with the job that replies to it."""
 
-    id: Mapped[str] = mapped_column(primary_key=True)  # also the ID of its job
-    message: Mapped[str]
+    __tablename__ = "messages"
+    __table_args__ = (UniqueConstraint("user", "chat", "id"),)
+
+    position: Mapped[int] = mapped_column(primary_key=True)
+    user: Mapped[str]
+    chat: Mapped[str]
+    id: Mapped[str]
+    text: Mapped[str]
+    job: Mapped[str] = mapped_column(default="")
+    reply: Mapped[Reply | None] = mapped_column(JSON)
+    revision: Mapped[int] = mapped_column(BigInteger, default=0)
 
 
 class Refund(Base):

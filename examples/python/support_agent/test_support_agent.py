@@ -5,6 +5,7 @@ import json
 import sqlite3
 import time
 from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -14,12 +15,17 @@ from fastapi.testclient import TestClient
 from prepare import prepare
 from sqlalchemy import NullPool, event
 from sqlalchemy.ext.asyncio import create_async_engine
-from store import Ticket, app, sessions
-from web import api
+from store import Message, app, sessions
+from web import api, follow
 
 from holdfast_sdk.testing import Cluster
 
-client = TestClient(api)
+customer, stranger, staff = (
+    TestClient(api, headers={"X-User": user}) for user in ("ada", "bob", "staff")
+)
+background = ThreadPoolExecutor()
+REFUND = "Please refund order 17."
+REFUNDED = "I have refunded 2500 cents for order 17."
 
 
 @pytest.fixture
@@ -39,25 +45,31 @@ def cluster(holdfast_time_skipping_cluster: Cluster, database: Path) -> Iterator
             yield cluster
 
 
-def open_ticket(message: str) -> str:
-    return str(client.post("/tickets", json={"message": message}).json()["id"])
+def text_of(response: Any) -> str:
+    """Returns the text and the error that the page shows."""
+    lines = response.raise_for_status().text.splitlines()
+    chunks = [json.loads(line.removeprefix("data:")) for line in lines if line.startswith("data:")]
+    return "".join(chunk.get("delta") or chunk.get("errorText", "") for chunk in chunks)
 
 
-def replies(ticket: str) -> list[str]:
-    """Returns the events of the ticket's stream, once its job has finished."""
-    lines = client.get(f"/tickets/{ticket}/reply").text.splitlines()
-    return [json.loads(line.removeprefix("data:")) for line in lines if line.startswith("data:")]
+def send(text: str, id: str = "1", trigger: str = "submit-message", by: Any = customer) -> str:
+    message = {"id": id, "role": "user", "parts": [{"type": "text", "text": text}]}
+    return text_of(
+        by.post("/api/chat", json={"id": "c", "messages": [message], "trigger": trigger})
+    )
 
 
-def next_approval() -> Any:
-    while not (approvals := client.get("/approvals").json()):
+def request_refund() -> tuple[Future[str], Any]:
+    reply = background.submit(send, REFUND)
+    while not (approvals := staff.get("/approvals").json()):
+        assert not reply.done(), reply.result()
         time.sleep(0.01)
-    return approvals[0]
+    return reply, approvals[0]
 
 
-def decide(approval: Any, approved: bool) -> int:
-    url = f"/tickets/{approval['ticket']}/approvals/{approval['number']}"
-    return client.put(url, json={"approved": approved}).status_code
+def decide(approval: Any, approved: bool, by: TestClient = staff) -> int:
+    url = f"/approvals/{approval['job']}/{approval['number']}"
+    return by.put(url, json={"approved": approved}).status_code
 
 
 def refunds(database: Path) -> list[tuple[str, int]]:
@@ -65,73 +77,108 @@ def refunds(database: Path) -> list[tuple[str, int]]:
         return connection.execute('SELECT "order", cents FROM refunds').fetchall()
 
 
-def test_the_reply_is_streamed() -> None:
-    ticket = open_ticket("Hello")
-    assert replies(ticket)[-1] == "Which order is this about?"
-    assert client.get(f"/tickets/{ticket}").json()["usage"]["tokens"] > 0
-    assert client.get("/tickets/unknown/reply").status_code == 404
+def jobs() -> list[Any]:
+    return list(app.sync.jobs(state="any", kind="support"))
+
+
+def test_a_chat_has_a_history_that_only_its_user_gets() -> None:
+    assert send("Hello") == send("Hello") == "Which order is this about?"
+    assert send("None", id="2") == "Is there anything else?"
+    assert len(jobs()) == 2
+    assert [each["role"] for each in customer.get("/api/chat/c").json()] == [
+        "user",
+        "assistant",
+    ] * 2
+    assert customer.get("/api/chat/c/stream").status_code == 204
+    assert customer.post("/api/chat", json={"id": "c", "messages": [{}]}).status_code == 422
+
+    for method, route in ("GET", ""), ("GET", "/stream"), ("POST", "/stop"):
+        assert stranger.request(method, f"/api/chat/c{route}").status_code == 404
+    assert send("Hello", id="3", by=stranger) == "Which order is this about?"
 
 
 def test_an_approved_refund_is_booked_once(database: Path) -> None:
-    ticket = open_ticket("Please refund order 17.")
-    approval = next_approval()
+    reply, approval = request_refund()
     assert approval["call"] == {"order": "17", "cents": 2500}
+    assert decide(approval, True, by=customer) == 403
     assert refunds(database) == []
 
     assert decide(approval, True) == 204
     assert decide(approval, True) == 409  # a double click
-    assert replies(ticket)[-1] == "I have refunded 2500 cents for order 17."
+    assert reply.result() == REFUNDED
+    assert send(REFUND, trigger="regenerate-message") == REFUNDED
+    assert len(jobs()) == 2
     assert refunds(database) == [("17", 2500)]
 
 
-def test_a_rejected_refund_is_not_booked(database: Path) -> None:
-    ticket = open_ticket("Please refund order 17.")
-    assert decide(next_approval(), False) == 204
-    assert replies(ticket)[-1] == "Sorry, the refund was not approved."
+def test_a_reloaded_page_sees_a_rejection(database: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    reply, approval = request_refund()
+
+    def reject_and_follow(message: Message) -> Any:
+        assert decide(approval, False) == 204
+        return follow(message)
+
+    monkeypatch.setattr("web.follow", reject_and_follow)
+    resumed = text_of(customer.get("/api/chat/c/stream"))
+    assert resumed == reply.result() == "Sorry, the refund was not approved."
     assert refunds(database) == []
 
 
-# region deadline
 def test_a_refund_expires_after_three_days(cluster: Cluster, database: Path) -> None:
-    ticket = open_ticket("Please refund order 17.")
-    approval = next_approval()
+    reply, approval = request_refund()
 
     cluster.advance(days=2, hours=23)
-    assert client.get("/approvals").json() == [approval]
+    assert staff.get("/approvals").json() == [approval]
 
     cluster.advance(hours=1)
-    assert replies(ticket)[-1] == "Sorry, the refund was not approved."
+    assert reply.result() == "Sorry, the refund was not approved."
     assert decide(approval, True) == 409
     assert refunds(database) == []
 
 
-# endregion
+@pytest.mark.parametrize("by_message", [False, True])
+def test_the_customer_withdraws_a_refund(by_message: bool) -> None:
+    reply, approval = request_refund()
+    if by_message:
+        assert send("Never mind", id="2").endswith("?")
+    else:
+        assert customer.post("/api/chat/c/stop").status_code == 204
+    assert reply.result() == "The tool call did not finish."
+    assert decide(approval, True) == 409
 
 
-def test_a_ticket_that_is_not_stored_gets_no_job() -> None:
+def test_a_message_that_is_not_stored_gets_no_job() -> None:
     def fail(*_: object) -> None:
         raise OSError("the disk is full")
 
-    event.listen(Ticket, "before_insert", fail, once=True)
+    event.listen(Message, "before_update", fail, once=True)
     with pytest.raises(OSError, match="disk"):
-        open_ticket("Hello")
-    stored = open_ticket("Hello again")
-    replies(stored)
-    assert [job.id for job in app.sync.jobs(state="any", kind="support")] == [stored]
+        send("Hello")
+    send("Hello again")
+    assert len(jobs()) == 1
+
+
+def test_each_user_has_a_spending_limit() -> None:
+    app.sync.limits.set("spending/", each=True, rate=(1, 86_400))
+    assert send("Hello") == "Which order is this about?"
+    assert "usage limit" in send("Hello again", id="2")
+    assert send("Hello", by=stranger) == "Which order is this about?"
 
 
 def test_the_model_is_called_within_its_limit(cluster: Cluster) -> None:
     app.sync.limits.set("model", rate=(1, 3600))
-    replies(open_ticket("Hello"))
-    second = open_ticket("Hello again")
-    assert client.get(f"/tickets/{second}").json()["state"] == "running"
+    send("Hello")
+    reply = background.submit(send, "Hello again", id="2")
+    while not any(wait.name == "model" for job in jobs() for wait in job.view.waits):
+        assert not reply.done()
+        time.sleep(0.01)
+    cluster.advance(hours=1)
+    assert reply.result() == "Is there anything else?"
 
-    before = cluster.now()
-    assert app.sync.result(second) == "Which order is this about?"
-    assert (cluster.now() - before).total_seconds() > 1800
 
-
-def test_the_budget_stops_an_expensive_ticket() -> None:
-    ticket = open_ticket("word " * 20_000)
-    assert replies(ticket) == []
-    assert client.get(f"/tickets/{ticket}").json()["error"] == "budget_exhausted"
+def test_the_budget_stops_an_expensive_turn(database: Path) -> None:
+    send("Hello")
+    with closing(sqlite3.connect(database)) as connection, connection:
+        connection.execute("UPDATE messages SET text = ?", ["word " * 50_000])
+    assert send("Hello again", id="2") == "The reply failed. Try again."
+    assert "budget_exhausted" in [job.error_code for job in jobs()]
