@@ -99,8 +99,9 @@ var limitChecks = []Check{
 		},
 	},
 	{
-		Name: "one request has up to 2 MiB",
-		Why:  "spec A16",
+		Name:  "one request has up to 2 MiB",
+		Why:   "spec A16",
+		Alone: true, // beside other large checks, the race detector makes a call time out
 		check: func(s *scene) {
 			registration := plain(s.id("p"))
 			half := registry.JSON(jsonOf(1_000_000))
@@ -182,8 +183,9 @@ var limitChecks = []Check{
 		},
 	},
 	{
-		Name: "the largest requests pass",
-		Why:  "spec A16: what is within the limits is accepted",
+		Name:  "the largest requests pass",
+		Why:   "spec A16: what is within the limits is accepted",
+		Alone: true, // beside other large checks, the race detector makes a call time out
 		check: func(s *scene) {
 			id := s.process("p")
 			large := jsonOf(1<<20 - 100)
