@@ -13,23 +13,23 @@ import (
 )
 
 func TestConversations(t *testing.T) {
-	reply := func(_ context.Context, _ []string, message string) (string, error) { return "re: " + message, nil }
+	react := func(_ context.Context, _ []string, message string) (string, error) { return "re: " + message, nil }
 	setup := func(w *work.Worker) {
-		// region chat
-		work.HandleWith(w, "chat", func(ctx context.Context, run *work.Run, history []string) ([]string, error) {
+		// region device
+		work.HandleWith(w, "device", func(ctx context.Context, run *work.Run, history []string) ([]string, error) {
 			for turn := 0; ; turn++ {
 				ctx := work.Scope(ctx, fmt.Sprint("turn ", turn))
 				message, err := work.OnSignal[string](ctx, run, "message").Await(ctx)
-				if err != nil || message == "bye" {
+				if err != nil || message == "retired" {
 					return history, err
 				}
-				response, err := work.Do(ctx, run, "reply", func(ctx context.Context) (string, error) {
-					return reply(ctx, history, message)
+				action, err := work.Do(ctx, run, "react", func(ctx context.Context) (string, error) {
+					return react(ctx, history, message)
 				})
 				if err != nil {
 					return nil, err
 				}
-				history = append(history, message, response)
+				history = append(history, message, action)
 				history = history[max(0, len(history)-20):]
 				long, err := work.ShouldContinueAsNew(ctx, run, "long")
 				if err != nil {
@@ -44,23 +44,23 @@ func TestConversations(t *testing.T) {
 	}
 	worktest.Run(t, setup, func(t *testing.T, r work.Registry) {
 		ctx, c := t.Context(), r.(registry.Conversations)
-		send := func(user, messageID, text string) work.Job {
+		send := func(serial, messageID, text string) work.Job {
 			// region send
-			job, err := work.SignalOrSubmit(ctx, c, "chat", "user/"+user, []string{}, "message", text, work.ID(messageID))
+			job, err := work.SignalOrSubmit(ctx, c, "device", "device/"+serial, []string{}, "message", text, work.ID(messageID))
 			// endregion
 			check(t, err)
 			return job
 		}
-		job := send("ann", "message-1", "hi")
-		send("ann", "message-1", "hi")
-		send("ann", "message-2", "bye")
-		wantResult(t, r, job, []string{"hi", "re: hi"})
+		job := send("a1", "message-1", "hot")
+		send("a1", "message-1", "hot")
+		send("a1", "message-2", "retired")
+		wantResult(t, r, job, []string{"hot", "re: hot"})
 
 		long := strings.Repeat("x", 25_000) // fifty such turns make the journal long
 		for i := range 50 {
-			send("bob", fmt.Sprint("long-", i), long)
+			send("b2", fmt.Sprint("long-", i), long)
 		}
-		job = send("bob", "last", "bye")
+		job = send("b2", "last", "retired")
 		wantResult(t, r, job, slices.Repeat([]string{long, "re: " + long}, 10))
 		if job := must(work.Status(ctx, r, job.ID)); len(job.PastLives) == 0 {
 			t.Error("the job has not continued as new")

@@ -4,16 +4,16 @@ import { Holdfast } from "holdfast-sdk";
 import { holdfast, work } from "./support.js";
 
 const app = new Holdfast();
-const reply = (history: string[], message: string) => `re: ${message}`;
+const react = (history: string[], message: string) => `re: ${message}`;
 
-// region chat
-const chat = app.workflow("chat", async (run, history: string[]) => {
+// region device
+const device = app.workflow("device", async (run, history: string[]) => {
   for (let turn = 0; ; turn++) {
     // The signal's name is the same in every turn, so its wait needs a scope.
     const message = await run.scope(`turn ${turn}`, () => run.waitFor<string>("message"));
-    if (message === "bye") return history;
-    const response = await run.step(`reply ${turn}`, () => reply(history, message));
-    history = [...history, message, response].slice(-20);
+    if (message === "retired") return history;
+    const action = await run.step(`react ${turn}`, () => react(history, message));
+    history = [...history, message, action].slice(-20);
     if (await run.shouldContinueAsNew(`long ${turn}`)) return run.continueAsNew(history);
   }
 });
@@ -21,25 +21,25 @@ const chat = app.workflow("chat", async (run, history: string[]) => {
 
 work(app);
 
-async function send(user: string, messageId: string, text: string): Promise<string> {
+async function send(serial: string, messageId: string, text: string): Promise<string> {
   // region send
-  const job = await chat.signalOrSubmit(`user/${user}`, [], "message", text, { id: messageId });
+  const job = await device.signalOrSubmit(`device/${serial}`, [], "message", text, { id: messageId });
   // endregion
   return job.id;
 }
 
 test("messages reach one job once", async () => {
-  const id = await send("ann", "message-1", "hi");
-  assert.equal(await send("ann", "message-1", "hi"), id);
-  assert.equal(await send("ann", "message-2", "bye"), id);
-  assert.deepEqual(await chat.result(id), ["hi", "re: hi"]);
+  const id = await send("a1", "message-1", "hot");
+  assert.equal(await send("a1", "message-1", "hot"), id);
+  assert.equal(await send("a1", "message-2", "retired"), id);
+  assert.deepEqual(await device.result(id), ["hot", "re: hot"]);
 });
 
 test("the history survives continue-as-new", async () => {
   const long = "x".repeat(600_000); // two such turns make the journal long
-  const id = await send("bob", "message-3", long);
-  await send("bob", "message-4", long);
-  await send("bob", "message-5", "bye");
-  assert.equal((await chat.result(id)).length, 4);
+  const id = await send("b2", "message-3", long);
+  await send("b2", "message-4", long);
+  await send("b2", "message-5", "retired");
+  assert.equal((await device.result(id)).length, 4);
   assert.match(await holdfast("job", "get", id, "--output", "json"), /"as_new"/);
 });
