@@ -22,6 +22,11 @@ func addViews(ctx context.Context, v fsm.View, records []registry.ProcessRecord)
 func viewOf(v fsm.View, record *registry.ProcessRecord, caller *registry.Caller) *registry.ProcessView {
 	view := jobs.ViewOf(record, v.Lease(record.ID, caller), v.Position().ClockMs)
 	view.RanOnce = v.RanOnce(record.ID)
+	if record.Serial != nil {
+		blocker := v.Blocker(record.Serial.Key)
+		view.Blocking = blocker == record.ID
+		view.Blocked = blocker != "" && record.SerialWait != nil
+	}
 	if caller != nil && caller.Role == registry.RoleSession { // it may not read leases
 		view.Holder = ""
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"math"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -164,4 +165,14 @@ func (s *state) annotateKeys(record *registry.ProcessRecord, p *process) {
 		holder, _ := s.keyed.oldest(name)
 		record.SerialWait = &registry.SerialWait{Ahead: ahead.id, Holder: holder.id}
 	}
+}
+
+// Blocker returns the ID of the holder of a serial key if it is failing while others wait, or "".
+func (v View) Blocker(key string) string {
+	first, _ := v.state.keyed.oldest(serialName(key))
+	last, held := v.state.keyed.newestBefore(serialName(key), math.MaxUint64)
+	if p, ok := v.state.processes.Get(first.id); ok && held && first != last && !p.ended() && p.failing() {
+		return first.id
+	}
+	return ""
 }

@@ -60,7 +60,7 @@ func (q *question) cursor() string {
 }
 
 func (q *question) describe(p *process) registry.OpenQuestion {
-	open := registry.OpenQuestion{ProcessID: p.id, Kind: p.common.Identity.Kind, Labels: p.labels, AskedAtMs: q.atMs}
+	open := registry.OpenQuestion{ProcessID: p.id, Kind: p.common.Identity.Kind, Labels: p.labels, Keys: p.givenKeys(), AskedAtMs: q.atMs}
 	q.Describe(p.findEvent, &open)
 	return open
 }
@@ -68,6 +68,9 @@ func (q *question) describe(p *process) registry.OpenQuestion {
 // questionBytes is about how many bytes a question takes on the wire.
 func questionBytes(q *registry.OpenQuestion) int {
 	size := 128 + len(q.ProcessID) + len(q.Kind) + len(q.Name) + len(q.Title) + len(q.Payload) + len(q.Schema)
+	for _, key := range q.Keys {
+		size += 8 + len(key)
+	}
 	for _, label := range q.Labels {
 		size += 32 + len(label.Key) + len(label.Value)
 	}

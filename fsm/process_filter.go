@@ -45,6 +45,7 @@ func (m *matcher) matches(s *state, p *process) bool {
 		!strings.HasPrefix(p.id, m.IDPrefix),
 		m.Owner != "" && (!s.live(p.lease) || m.Owner != p.lease.Owner.OwnerID),
 		m.CausedBy != "" && m.CausedBy != p.causeID(),
+		m.Key != "" && !slices.Contains(p.givenKeys(), m.Key),
 		m.Roots && !p.root(),
 		m.HandlerVersion != nil && (*m.HandlerVersion != p.handlerVersion() || !p.hasVersion()),
 		m.Code != "" && m.Code != p.failureCode(),
@@ -57,6 +58,13 @@ func (m *matcher) matches(s *state, p *process) bool {
 		}
 	}
 	return m.hasDefinition == nil || m.hasDefinition(&p.common.Identity)
+}
+
+func (p *process) givenKeys() []string {
+	if k := p.keyed; k != nil {
+		return rules.Keys(k.serial, k.unique, k.debounce, p.limitKeys())
+	}
+	return p.limitKeys()
 }
 
 func (p *process) root() bool {

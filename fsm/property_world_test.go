@@ -49,6 +49,7 @@ var (
 		{IDPrefix: "a"}, {Owner: "w1"}, {Status: registry.StatusAny, CausedBy: "z"}, {Stuck: true},
 		{Code: "a"}, {EndedSinceMs: 1}, {Status: registry.StatusAny, Code: "c"},
 		{HandlerVersion: new(uint32(0))}, {Status: registry.StatusAny, HandlerVersion: new(uint32(1))},
+		{Status: registry.StatusAny, Key: "k"}, {Key: "api"},
 		{Kind: "mail"}, {Status: registry.StatusAny, Labels: []registry.Label{{Key: "team", Value: "a"}}},
 	}
 	yes, no = true, false

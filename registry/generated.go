@@ -524,6 +524,9 @@ func (x OpenQuestion) encode(e *encoder) {
 	e.optFree("payload", x.Payload)
 	e.optFree("schema", x.Schema)
 	e.optBool("validated", x.Validated)
+	if len(x.Keys) > 0 {
+		encodeStrings(e, "keys", x.Keys)
+	}
 	e.close('}')
 }
 
@@ -541,6 +544,7 @@ func readOpenQuestion(in source) (OpenQuestion, error) {
 		Payload:    o.optFree("payload"),
 		Schema:     o.optFree("schema"),
 		Validated:  o.optBool("validated"),
+		Keys:       orDefault(o, "keys", nil, listOf(readString)),
 	}, o.done()
 }
 
@@ -1226,6 +1230,12 @@ func (x ProcessView) encode(e *encoder) {
 	}
 	e.optFree("progress", x.Progress)
 	e.optBool("ran_once", x.RanOnce)
+	e.optU64("attempts", uint64(x.Attempts))
+	if x.Failing != "" {
+		e.str("failing", x.Failing)
+	}
+	e.optBool("blocked", x.Blocked)
+	e.optBool("blocking", x.Blocking)
 	e.close('}')
 }
 
@@ -1237,6 +1247,10 @@ func readProcessView(in source) (ProcessView, error) {
 		Waits:    orDefault(o, "waits", nil, listOf(readOpenWait)),
 		Progress: o.optFree("progress"),
 		RanOnce:  o.optBool("ran_once"),
+		Attempts: o.optU64("attempts"),
+		Failing:  o.optText("failing"),
+		Blocked:  o.optBool("blocked"),
+		Blocking: o.optBool("blocking"),
 	}, o.done()
 }
 

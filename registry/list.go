@@ -124,6 +124,9 @@ type ProcessListFilter struct {
 	// begun does not match 0, because it will take the version of its first worker. A node of 0.3.0
 	// rejects it with Unsupported.
 	HandlerVersion *uint32 `codec:"16,omitempty,format=4"`
+	// Key matches the serial, unique or debounce key, or one of the limit keys. A node of 0.4.0
+	// rejects it with Unsupported.
+	Key string `codec:"17,omitempty,format=5"`
 }
 
 // StuckAfterMs is how long a running process can go unchanged before it counts as stuck.

@@ -14,6 +14,16 @@ type ProcessView struct {
 	Progress JSON `form:"progress,omitempty"`
 	// RanOnce means that an at-most-once step has started in the process or in a descendant, in any generation.
 	RanOnce bool `form:"ran_once,omitempty"`
+	// Attempts counts the failed attempts and the one after them, but no wake-ups. A node of 0.4.0
+	// omits this and the following fields.
+	Attempts uint64 `form:"attempts,omitempty"`
+	// Failing names the newest failure that an unfinished process has not recovered from: "attempt"
+	// for [ProcessRuns.LastFailure], or "step" for the last of [ProcessRuns.FailingSteps].
+	Failing string `form:"failing,omitempty"`
+	// Blocked means that the process waits for a serial key whose holder is failing.
+	Blocked bool `form:"blocked,omitempty"`
+	// Blocking means that the process is such a holder.
+	Blocking bool `form:"blocking,omitempty"`
 }
 
 // Phase tells apart the processes that have [StateRunning].

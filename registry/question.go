@@ -35,4 +35,6 @@ type OpenQuestion struct {
 	Schema  JSON `form:"schema,omitempty"`
 	// Validated means that an answer which does not match Schema is rejected.
 	Validated bool `form:"validated,omitempty"`
+	// Keys has the serial, unique, debounce and limit keys of the job.
+	Keys []string `form:"keys,omitempty"`
 }

@@ -2499,7 +2499,16 @@ type ProcessView struct {
 	// JSON: the latest progress that a job has reported. Only GetProcess sets it.
 	Progress []byte `protobuf:"bytes,4,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
 	// An at-most-once step has started in the process or in a descendant, in any generation.
-	RanOnce       bool `protobuf:"varint,5,opt,name=ran_once,json=ranOnce,proto3" json:"ran_once,omitempty"`
+	RanOnce bool `protobuf:"varint,5,opt,name=ran_once,json=ranOnce,proto3" json:"ran_once,omitempty"`
+	// The failed attempts and the one after them. Unlike runs.attempts, it counts no wake-ups.
+	Attempts uint64 `protobuf:"varint,6,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// The newest failure that it has not recovered from, if any: "attempt" for runs.last_failure, or
+	// "step" for the last of runs.failing_steps.
+	Failing string `protobuf:"bytes,7,opt,name=failing,proto3" json:"failing,omitempty"`
+	// It waits for a serial key whose holder is failing.
+	Blocked bool `protobuf:"varint,8,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// It is failing while others wait for its serial key.
+	Blocking      bool `protobuf:"varint,9,opt,name=blocking,proto3" json:"blocking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2565,6 +2574,34 @@ func (x *ProcessView) GetProgress() []byte {
 func (x *ProcessView) GetRanOnce() bool {
 	if x != nil {
 		return x.RanOnce
+	}
+	return false
+}
+
+func (x *ProcessView) GetAttempts() uint64 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *ProcessView) GetFailing() string {
+	if x != nil {
+		return x.Failing
+	}
+	return ""
+}
+
+func (x *ProcessView) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
+func (x *ProcessView) GetBlocking() bool {
+	if x != nil {
+		return x.Blocking
 	}
 	return false
 }
@@ -2827,8 +2864,10 @@ type ProcessListFilter struct {
 	Roots bool `protobuf:"varint,15,opt,name=roots,proto3" json:"roots,omitempty"`
 	// If set, it must equal runs.handler_version. A job that no handler has begun does not match 0.
 	HandlerVersion *uint32 `protobuf:"varint,16,opt,name=handler_version,json=handlerVersion,proto3,oneof" json:"handler_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If not empty, it must be the serial, unique or debounce key, or one of the limit keys.
+	Key           string `protobuf:"bytes,17,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProcessListFilter) Reset() {
@@ -2971,6 +3010,13 @@ func (x *ProcessListFilter) GetHandlerVersion() uint32 {
 		return *x.HandlerVersion
 	}
 	return 0
+}
+
+func (x *ProcessListFilter) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 // ProcessSessionDeleteReport is the result of deleting a session's state. Both lists are sorted and
@@ -4368,13 +4414,17 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x123\n" +
 	"\abudgets\x18\x16 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgets\x124\n" +
 	"\n" +
-	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xc5\x01\n" +
+	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xb1\x02\n" +
 	"\vProcessView\x12(\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x12.holdfast.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12+\n" +
 	"\x05waits\x18\x03 \x03(\v2\x15.holdfast.v1.OpenWaitR\x05waits\x12\x1f\n" +
 	"\bprogress\x18\x04 \x01(\fH\x00R\bprogress\x88\x01\x01\x12\x19\n" +
-	"\bran_once\x18\x05 \x01(\bR\aranOnceB\v\n" +
+	"\bran_once\x18\x05 \x01(\bR\aranOnce\x12\x1a\n" +
+	"\battempts\x18\x06 \x01(\x04R\battempts\x12\x18\n" +
+	"\afailing\x18\a \x01(\tR\afailing\x12\x18\n" +
+	"\ablocked\x18\b \x01(\bR\ablocked\x12\x1a\n" +
+	"\bblocking\x18\t \x01(\bR\bblockingB\v\n" +
 	"\t_progress\"c\n" +
 	"\bOpenWait\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
@@ -4396,7 +4446,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"keptEvents\x12\x14\n" +
 	"\x05epoch\x18\v \x01(\x04R\x05epoch\x12!\n" +
 	"\fintact_trace\x18\f \x01(\x04R\vintactTrace\x12\x15\n" +
-	"\x06as_new\x18\r \x01(\bR\x05asNew\"\xe3\x04\n" +
+	"\x06as_new\x18\r \x01(\bR\x05asNew\"\xf5\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +
@@ -4416,7 +4466,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x05stuck\x18\r \x01(\bR\x05stuck\x12\x12\n" +
 	"\x04code\x18\x0e \x01(\tR\x04code\x12\x14\n" +
 	"\x05roots\x18\x0f \x01(\bR\x05roots\x12,\n" +
-	"\x0fhandler_version\x18\x10 \x01(\rH\x02R\x0ehandlerVersion\x88\x01\x01B\r\n" +
+	"\x0fhandler_version\x18\x10 \x01(\rH\x02R\x0ehandlerVersion\x88\x01\x01\x12\x10\n" +
+	"\x03key\x18\x11 \x01(\tR\x03keyB\r\n" +
 	"\v_definitionB\n" +
 	"\n" +
 	"\b_waitingB\x12\n" +

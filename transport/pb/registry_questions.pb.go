@@ -102,7 +102,9 @@ type OpenQuestion struct {
 	// JSON: the JSON Schema of the answer.
 	Schema []byte `protobuf:"bytes,10,opt,name=schema,proto3,oneof" json:"schema,omitempty"`
 	// An answer that does not match the schema is rejected.
-	Validated     bool `protobuf:"varint,11,opt,name=validated,proto3" json:"validated,omitempty"`
+	Validated bool `protobuf:"varint,11,opt,name=validated,proto3" json:"validated,omitempty"`
+	// The serial, unique, debounce and limit keys of the job.
+	Keys          []string `protobuf:"bytes,12,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,6 +214,13 @@ func (x *OpenQuestion) GetValidated() bool {
 		return x.Validated
 	}
 	return false
+}
+
+func (x *OpenQuestion) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
 }
 
 // ListQuestionsRequest holds the arguments of ListQuestions.
@@ -338,7 +347,7 @@ const file_holdfast_v1_registry_questions_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12*\n" +
 	"\x06labels\x18\x02 \x03(\v2\x12.holdfast.v1.LabelR\x06labels\x12\x1d\n" +
 	"\n" +
-	"process_id\x18\x03 \x01(\tR\tprocessId\"\xe1\x02\n" +
+	"process_id\x18\x03 \x01(\tR\tprocessId\"\xf5\x02\n" +
 	"\fOpenQuestion\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x12\n" +
@@ -353,7 +362,8 @@ const file_holdfast_v1_registry_questions_proto_rawDesc = "" +
 	"\apayload\x18\t \x01(\fH\x00R\apayload\x88\x01\x01\x12\x1b\n" +
 	"\x06schema\x18\n" +
 	" \x01(\fH\x01R\x06schema\x88\x01\x01\x12\x1c\n" +
-	"\tvalidated\x18\v \x01(\bR\tvalidatedB\n" +
+	"\tvalidated\x18\v \x01(\bR\tvalidated\x12\x12\n" +
+	"\x04keys\x18\f \x03(\tR\x04keysB\n" +
 	"\n" +
 	"\b_payloadB\t\n" +
 	"\a_schema\"\xb0\x01\n" +

@@ -1971,6 +1971,7 @@ func fillOpenQuestion(out *pb.OpenQuestion, in *registry.OpenQuestion) {
 	out.Payload = in.Payload
 	out.Schema = in.Schema
 	out.Validated = in.Validated
+	out.Keys = in.Keys
 }
 
 func (d *decoder) openQuestion(m *pb.OpenQuestion) registry.OpenQuestion {
@@ -1989,6 +1990,7 @@ func (d *decoder) openQuestion(m *pb.OpenQuestion) registry.OpenQuestion {
 		Payload:    m.Payload,
 		Schema:     m.Schema,
 		Validated:  m.Validated,
+		Keys:       m.Keys,
 	}
 }
 
@@ -3090,6 +3092,7 @@ func fillProcessListFilter(out *pb.ProcessListFilter, in *registry.ProcessListFi
 	out.Code = in.Code
 	out.Roots = in.Roots
 	out.HandlerVersion = in.HandlerVersion
+	out.Key = in.Key
 }
 
 func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessListFilter {
@@ -3113,6 +3116,7 @@ func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessLis
 		Code:              m.Code,
 		Roots:             m.Roots,
 		HandlerVersion:    m.HandlerVersion,
+		Key:               m.Key,
 	}
 }
 
@@ -3513,6 +3517,10 @@ func fillProcessView(out *pb.ProcessView, in *registry.ProcessView) {
 	out.Waits = rows(in.Waits, fillOpenWait)
 	out.Progress = in.Progress
 	out.RanOnce = in.RanOnce
+	out.Attempts = in.Attempts
+	out.Failing = in.Failing
+	out.Blocked = in.Blocked
+	out.Blocking = in.Blocking
 }
 
 func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
@@ -3525,6 +3533,10 @@ func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
 		Waits:    list(d, m.Waits, "waits", (*decoder).openWait),
 		Progress: m.Progress,
 		RanOnce:  m.RanOnce,
+		Attempts: m.Attempts,
+		Failing:  m.Failing,
+		Blocked:  m.Blocked,
+		Blocking: m.Blocking,
 	}
 }
 

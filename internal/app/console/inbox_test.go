@@ -378,7 +378,7 @@ func testInboxPages(t *testing.T, in *inbox) {
 	in.typeInto("[name=label]", "test="+in.label+kb.Enter)
 	in.await("the filter is in the URL", `location.search === '?kind=refund&label=test%3Dfilter-and-pages' && !document.querySelector('main[aria-busy]')`)
 	in.click("Next 25")
-	in.await("the rest is shown", `[...document.querySelectorAll('.question a')].map((link) => link.text).join() === 'page-25'`)
+	in.await("the rest is shown", `[...document.querySelectorAll('.question .hint a')].map((link) => link.text).join() === 'page-25'`)
 }
 
 func testQuestionsOfOlderNodes(t *testing.T, in *inbox) {

@@ -147,7 +147,7 @@ func (r httpRegistry) ListProcesses(ctx context.Context, filter registry.Process
 	wanted := args{
 		"waiting": filter.Waiting, "kind": filter.Kind, "id_prefix": filter.IDPrefix, "owner": filter.Owner, "caused_by": filter.CausedBy, "stuck": filter.Stuck, "code": filter.Code,
 		"registered_since_ms": filter.RegisteredSinceMs, "registered_until_ms": filter.RegisteredUntilMs,
-		"ended_since_ms": filter.EndedSinceMs, "ended_until_ms": filter.EndedUntilMs, "handler_version": filter.HandlerVersion,
+		"ended_since_ms": filter.EndedSinceMs, "ended_until_ms": filter.EndedUntilMs, "handler_version": filter.HandlerVersion, "key": filter.Key,
 	}
 	if filter.Status != 0 {
 		wanted["status"] = filter.Status

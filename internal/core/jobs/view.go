@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -26,7 +27,7 @@ const (
 // nowMs is the clock of the state that both were read from. Spec 3.22.
 func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uint64) registry.ProcessView {
 	if job.Status.State.Terminal() {
-		return registry.ProcessView{Phase: registry.PhaseFinished}
+		return registry.ProcessView{Phase: registry.PhaseFinished, Attempts: attempts(job, false)}
 	}
 	var view registry.ProcessView
 	if lease != nil && lease.ExpiresAtMs > nowMs {
@@ -35,6 +36,8 @@ func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uin
 	} else {
 		view.Phase, view.Waits = phaseWithoutLease(job), openWaits(job)
 	}
+	view.Attempts = attempts(job, view.Holder != "")
+	view.Failing, _ = rules.Failing(job)
 	for _, wait := range job.StepWaits {
 		if !slices.Contains(view.Waits, wait) {
 			view.Waits = append(view.Waits, wait)
@@ -51,13 +54,32 @@ func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uin
 // job that is either queued or running.
 func ServedView(job *registry.ProcessRecord) registry.ProcessView {
 	if job.View != nil {
-		return *job.View
+		view := *job.View
+		view.Attempts = cmp.Or(view.Attempts, attempts(job, view.Holder != "")) // 0.4.0 omits it
+		return view
 	}
 	view := ViewOf(job, nil, 0)
 	if view.Phase != registry.PhaseFinished && view.Phase != registry.PhaseRunning && !heldUp(job) {
 		view.Phase = 0
 	}
 	return view
+}
+
+func attempts(job *registry.ProcessRecord, leased bool) uint64 {
+	// Some failures use no attempt, and show only in the past leases.
+	var failed uint64
+	lastFailed := false
+	for _, lease := range job.Runs.PastLeases {
+		lastFailed = lease.Code != ""
+		if lastFailed {
+			failed++
+		}
+	}
+	count := max(failed, job.Runs.Failures)
+	if !lastFailed || leased || job.Status.State == registry.StateCompleted {
+		count++
+	}
+	return min(count, job.Runs.Attempts)
 }
 
 func phaseWithoutLease(job *registry.ProcessRecord) registry.Phase {

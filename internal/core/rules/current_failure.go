@@ -27,6 +27,19 @@ func CurrentFailure(runs *registry.ProcessRuns, hasWait bool) (code string, coun
 	return code, count
 }
 
+// Failing returns [registry.ProcessView.Failing], and the message of that failure.
+func Failing(r *registry.ProcessRecord) (part, message string) {
+	runs := &r.Runs
+	if _, count := CurrentFailure(runs, r.Wait != nil); count == 0 || r.Status.State.Terminal() {
+		return "", ""
+	}
+	attemptFailed := r.Wait == nil && runs.Parked == nil && lastAttemptFailed(runs)
+	if n := len(runs.FailingSteps); n > 0 && (!attemptFailed || runs.FailingSteps[n-1].AtMs > runs.LastFailure.AtMs) {
+		return "step", runs.FailingSteps[n-1].Message
+	}
+	return "attempt", runs.LastFailure.Message
+}
+
 // lastAttemptFailed reports whether the newest finished attempt is the one in LastFailure. An attempt
 // in progress proves nothing yet. The times are compared too, because a failure need not have a code.
 func lastAttemptFailed(runs *registry.ProcessRuns) bool {

@@ -17,7 +17,7 @@ func ValidateFilter(f registry.ProcessListFilter) error {
 	if f.HandlerVersion != nil && *f.HandlerVersion > MaxHandlerVersion {
 		return invalid("filter.handler_version", "filter.handler_version is %d: give 0 to %d", *f.HandlerVersion, MaxHandlerVersion)
 	}
-	if err := cmp.Or(ValidateString("filter.kind", f.Kind), validateLabels("filter.labels", f.Labels),
+	if err := cmp.Or(ValidateString("filter.kind", f.Kind), ValidateString("filter.key", f.Key), validateLabels("filter.labels", f.Labels),
 		validateStrings(text{"filter.id_prefix", f.IDPrefix}, text{"filter.owner", f.Owner}, text{"filter.caused_by", f.CausedBy}, text{"filter.code", f.Code})); err != nil {
 		return err
 	}
@@ -70,4 +70,18 @@ func DefinitionMatcher(definition registry.JSON) func(*registry.ProcessIdentity)
 		got, err := jsontext.Append(nil, identity.Definition, registry.MaxJSONDepth, true)
 		return err == nil && bytes.Equal(got, wanted)
 	}
+}
+
+// Keys lists the keys of a process, as the filter Key matches them.
+func Keys(serial *registry.SerialKey, unique *registry.UniqueKey, debounce *registry.DebounceKey, limitKeys []string) (keys []string) {
+	if serial != nil {
+		keys = append(keys, serial.Key)
+	}
+	if unique != nil {
+		keys = append(keys, unique.Key)
+	}
+	if debounce != nil {
+		keys = append(keys, debounce.Key)
+	}
+	return append(keys, limitKeys...)
 }

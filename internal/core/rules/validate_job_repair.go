@@ -64,7 +64,7 @@ func DescribeBulk(spec registry.BulkSpec) string {
 	}
 	f := spec.Filter
 	add(f.Status != 0 && f.Status != registry.StatusAny && f.Status != registry.StatusRunning, "%s", f.Status)
-	for _, t := range []text{{"kind", f.Kind}, {"code", f.Code}, {"id prefix", f.IDPrefix}, {"owner", f.Owner}, {"caused by", f.CausedBy}, {"definition", string(f.Definition)}} {
+	for _, t := range []text{{"kind", f.Kind}, {"key", f.Key}, {"code", f.Code}, {"id prefix", f.IDPrefix}, {"owner", f.Owner}, {"caused by", f.CausedBy}, {"definition", string(f.Definition)}} {
 		add(t.value != "", "%s %s", t.field, t.value)
 	}
 	for _, label := range f.Labels {

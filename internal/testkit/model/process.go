@@ -178,6 +178,10 @@ func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 	if f.Code != "" && f.Code != code {
 		return false
 	}
+	if r := &p.Registration; f.Key != "" && f.Key != p.SerialKey() && !slices.Contains(r.LimitKeys, f.Key) &&
+		(r.Unique == nil || r.Unique.Key != f.Key) && (r.Debounce == nil || r.Debounce.Key != f.Key) {
+		return false
+	}
 	if version := f.HandlerVersion; version != nil && (*version != p.Runs.HandlerVersion || *version == 0 && !p.hasItsVersion()) {
 		return false
 	}

@@ -49,8 +49,8 @@ func Shared(term *ui.Terminal, conn *remote.Connector, n cmdline.Subject) []*cob
 }
 
 const statusHelp = `An unfinished {job} is queued (ready for a worker), running, waiting (for a time, a signal, a
-child, a limit or a budget) or backing off (before a retry). In JSON and for --status, all four
-are running.`
+child, a limit or a budget) or backing off (before a retry). For --status and in the JSON field
+status, all four are running.`
 
 func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 	return &cobra.Command{
@@ -64,6 +64,9 @@ the size, the hash and the command that prints it.
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
 		Args:    n.OneID(),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+			if n == cmdline.JobSubject { // the JSON of "process get" equals that of a write
+				ctx = registry.WithView(ctx)
+			}
 			r, err := s.GetProcess(ctx, args[0])
 			if err != nil {
 				return err

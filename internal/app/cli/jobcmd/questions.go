@@ -3,11 +3,13 @@ package jobcmd
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobflags"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -80,10 +82,15 @@ func readQuestions(ctx context.Context, s remote.Server, filter registry.Questio
 }
 
 func questionRows(t *ui.Table, questions []registry.OpenQuestion) {
-	t.Header(len(questions), "no open questions", "JOB", "KIND", "NUMBER", "DEADLINE", "QUESTION", "PAYLOAD")
+	columns := []string{"JOB", "KIND", "NUMBER", "DEADLINE", "QUESTION", "PAYLOAD"}
+	if slices.ContainsFunc(questions, func(q registry.OpenQuestion) bool { return len(q.Keys)+len(q.Labels) > 0 }) {
+		columns = append(columns, "KEYS AND LABELS")
+	}
+	t.Header(len(questions), "no open questions", columns...)
 	for _, q := range questions {
 		title := ui.Shorten(cmp.Or(q.Title, q.Name), ui.MaxDetailBytes)
-		t.Row(q.ProcessID, q.Kind, ui.Number(q.Number), deadlineText(&q), title, cmp.Or(ui.ValueText(q.Payload), "-"))
+		cells := []string{q.ProcessID, q.Kind, ui.Number(q.Number), deadlineText(&q), title, cmp.Or(ui.ValueText(q.Payload), "-"), jobtext.KeysAndLabels(q.Keys, q.Labels)}
+		t.Row(cells[:len(columns)]...)
 	}
 }
 

@@ -30,6 +30,7 @@ func (f *Filter) Bind(flags *pflag.FlagSet, n cmdline.Subject) {
 	f.flags = flags
 	cmdline.BindWord(flags, &f.Base.Status, "status", "filter by `status`: any, running, completed, failed, cancelled or abandoned")
 	f.BindKindAndLabels(flags)
+	flags.StringVar(&f.Base.Key, "key", "", "filter by serial, unique, debounce or limit `key`")
 	flags.StringVar(&f.Base.IDPrefix, "id-prefix", "", "filter by ID `prefix`")
 	flags.StringVar(&f.Base.Owner, "owner", "", "filter by the `id` of the current lease owner")
 	flags.StringVar(&f.Base.CausedBy, "caused-by", "", n.Expand("filter by the `id` of the parent {job}"))

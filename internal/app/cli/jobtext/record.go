@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -31,6 +32,8 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 	return p.Term.Emit(r, func(t *ui.Table) {
 		t.Row("id", r.ID)
 		status(t)
+		t.Fact("error", currentError(&r))
+		t.Fact("what to do", p.replayAdvice(&r))
 		t.Row("kind", r.Identity.Kind)
 		if r.Identity.Label != nil {
 			t.Row("label", *r.Identity.Label)
@@ -63,7 +66,6 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 		runsRows(t, &r)
 		UsageRows(t, r.Runs.Usage)
 		p.BudgetRows(t, &r)
-		t.Fact("what to do", p.replayAdvice(&r))
 		t.Fact("successor", r.Runs.Successor)
 		for _, life := range r.PastLives {
 			t.Row("past generation", pastLifeText(life))
@@ -80,6 +82,24 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 			t.Row("output", ui.JSON(*r.Status.AwaitOutput))
 		}
 	})
+}
+
+// currentError says why a process has failed or is failing, or returns "".
+func currentError(r *registry.ProcessRecord) string {
+	_, message := rules.Failing(r)
+	if r.Status.State == registry.StateFailed {
+		message = r.Status.AwaitOutput.Message
+	}
+	return ui.CodeAndMessage(rules.FailureCode(r), message)
+}
+
+// KeysAndLabels returns the cell that tells whose job it is.
+func KeysAndLabels(keys []string, labels []registry.Label) string {
+	parts := slices.Clone(keys)
+	for _, label := range labels {
+		parts = append(parts, label.Key+"="+label.Value)
+	}
+	return cmp.Or(ui.Shorten(strings.Join(parts, ", "), ui.MaxDetailBytes), "-")
 }
 
 // inputText shows the input of a job as it was submitted, and that of another process in full.
@@ -149,7 +169,7 @@ func runsRows(t *ui.Table, r *registry.ProcessRecord) {
 	t.Fact("limit keys", strings.Join(r.LimitKeys, ", "))
 	t.Fact("throttled by", strings.Join(r.HeldBackBy, ", "))
 	if r.Runs.Attempts > 0 {
-		t.Row("attempts", ui.Number(r.Runs.Attempts))
+		t.Row("attempts", ui.Number(jobs.ServedView(r).Attempts))
 	}
 	if failure := r.Runs.LastFailure; failure != nil {
 		t.Row("failures", ui.Number(r.Runs.Failures))
@@ -204,27 +224,26 @@ func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject
 			t.Line(n.Expand("no {jobs} match"))
 			return
 		}
-		// The last four columns are omitted when they would be empty.
-		parents := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Parent != nil })
-		descendants := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Descendants != nil })
-		errors := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return rules.FailureCode(&r) != "" })
-		steps := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 })
-		row := func(parent, below, code, step string, cells ...string) {
-			if parents {
-				cells = append(cells, parent)
-			}
-			if descendants {
-				cells = append(cells, below)
-			}
-			if errors {
-				cells = append(cells, code)
-			}
-			if steps {
-				cells = append(cells, step)
+		keysCell := func(r *registry.ProcessRecord) string {
+			return KeysAndLabels(rules.Keys(r.Serial, r.Unique, r.Debounce, r.LimitKeys), r.Policy.Labels)
+		}
+		// The last columns are omitted when they would be empty.
+		shown := []bool{
+			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Parent != nil }),
+			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Descendants != nil }),
+			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return rules.FailureCode(&r) != "" }),
+			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 }),
+			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return keysCell(&r) != "-" }),
+		}
+		row := func(last []string, cells ...string) {
+			for i, cell := range last {
+				if shown[i] {
+					cells = append(cells, cell)
+				}
 			}
 			t.Row(cells...)
 		}
-		row("PARENT", "DESCENDANTS", "ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
+		row([]string{"PARENT", "DESCENDANTS", "ERROR", "FAILING STEP", "KEYS AND LABELS"}, "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
 		unfinished := make(map[string]bool)
 		leaseReads := 0
 		for i := range records {
@@ -233,9 +252,9 @@ func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject
 				r.View = viewFromOlderNode(ctx, s, r)
 				leaseReads++
 			}
-			row(cmp.Or(CauseID(r), "-"), cmp.Or(CountsOf(r.Descendants).String(), "-"),
-				cmp.Or(ui.Shorten(rules.FailureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps),
-				r.ID, r.Identity.Kind, RecordStatus(r)+CancelingMark(r), ui.Number(r.Runs.Attempts), ui.Number(r.Runs.Failures), cmp.Or(WaitsFor(r), "-"),
+			row([]string{cmp.Or(CauseID(r), "-"), cmp.Or(CountsOf(r.Descendants).String(), "-"),
+				cmp.Or(ui.Shorten(rules.FailureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps), keysCell(r)},
+				r.ID, r.Identity.Kind, RecordStatus(r)+CancelingMark(r), ui.Number(jobs.ServedView(r).Attempts), ui.Number(r.Runs.Failures), cmp.Or(WaitsFor(r), "-"),
 				ui.Since(r.CreatedAtMs, nowMs), ui.Since(r.UpdatedAtMs, nowMs)+" ago")
 			if !r.Status.State.Terminal() {
 				unfinished[r.Identity.Kind] = true

@@ -33,6 +33,9 @@ func WaitsFor(r *registry.ProcessRecord) string {
 	for _, wait := range jobs.ServedView(r).Waits {
 		things = append(things, waitText(wait))
 	}
+	if r.View != nil && r.View.Blocked {
+		things = append(things, "blocked by failing "+r.SerialWait.Holder)
+	}
 	return strings.Join(things, ", ")
 }
 

@@ -33,7 +33,7 @@ const mostMessages = 3
  */
 function failureOf(record) {
   const { attempt, step } = failing(record)
-  const cause = record.status.await_output ?? (step && !(attempt?.at_ms >= step.at_ms) ? step : attempt)
+  const cause = record.status.await_output ?? step ?? attempt
   if (!cause) return undefined
   const inner = innermost(cause)
   // The heading of the group has the outer code.

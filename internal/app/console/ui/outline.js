@@ -2,7 +2,7 @@
 // A run as a tree of rows with their times at this moment, in the order in which they started.
 
 import { newRow, unnamed } from './history.js'
-import { failing, noun } from './words.js'
+import { noun } from './words.js'
 
 /**
  * @typedef {import('./history.js').Row} Row
@@ -123,8 +123,7 @@ function processTimes(record, lease, now) {
   if (last && status.state === 'failed') last.kind = 'failed'
   let { state } = status
   if (state === 'running') {
-    const { attempt, step } = failing(record)
-    if (attempt || step) state = 'retrying'
+    if (record.view?.failing) state = 'retrying'
     else if (record.view && record.view.phase !== 'running') state = 'waiting'
   }
   return { state, spans: [{ kind: 'life', from, to }, ...attempts.filter((span) => span.from >= from && span.to >= span.from)] }

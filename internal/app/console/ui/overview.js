@@ -15,19 +15,22 @@ export const title = () => 'Overview'
 export const every = 3000
 
 const shown = 8
+const dayMs = 86_400_000
 
 export async function load() {
   const [cluster, rest] = await Promise.allSettled([call('ClusterStatus'), Promise.all([
     read('WorkCounts'),
     optional(read('SearchProcesses', { query: { filter: { status: 'any' }, needs_look: true }, page: { size: shown } })),
+    optional(read('SearchProcesses', { query: { filter: { status: 'failed', roots: true, ended_since_ms: Math.floor(now()) - dayMs }, order: 'ended' }, page: { size: 2 * shown } })),
     aroundAll(),
     loadActivity(),
     unserved(),
   ])])
   if (cluster.status === 'rejected') throw cluster.reason
   if (!rest.value) return { cluster: cluster.value, failed: rest.reason }
-  const [work, look, around, activity, alone] = rest.value
-  return { cluster: cluster.value, work: work.counts.map((kind) => ({ ...kind, unserved: alone.has(kind.kind) })), look, around, activity }
+  const [work, look, failures, around, activity, alone] = rest.value
+  const recent = failures?.records.filter(({ id }) => !look?.records.some((listed) => listed.id === id)).slice(0, shown)
+  return { cluster: cluster.value, work: work.counts.map((kind) => ({ ...kind, unserved: alone.has(kind.kind) })), look, recent, around, activity }
 }
 
 // Work that is ready for so long is overdue.
@@ -35,7 +38,7 @@ const overdueMs = 600_000
 
 const overdue = (kind) => kind.ready > 0 && now() - kind.oldest_ready_ms > overdueMs
 
-export function show({ cluster, work, look, around, activity, failed }, params) {
+export function show({ cluster, work, look, recent, around, activity, failed }, params) {
   const told = nodesTold(cluster)
   const found = (cluster.findings ?? []).filter(({ severity, check }) => severity !== 'notice' && check !== 'leader') // the first sentence tells of the leader
   const budgets = (cluster.findings ?? []).filter(({ check }) => check === 'budget')
@@ -53,6 +56,9 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
       h('h2', { class: 'linked' }, 'Needs attention', h('a', { href: 'failures' }, 'Failures by cause')),
       rows(look.records),
       look.total > look.records.length && h('p', { class: 'more' }, h('a', { href: 'processes?look=1' }, `and ${number(look.total - look.records.length)} more`))),
+    recent?.length > 0 && h('section', { 'data-key': 'recent' },
+      h('h2', { class: 'linked' }, 'Recently failed', h('a', { href: 'processes?status=failed&time=ended&last=24h&order=ended' }, 'All of the last 24 hours')),
+      rows(recent, 'ended')),
     around,
     work && h('section', { 'data-key': 'work' }, h('h2', {}, 'Queues'), workTable(work, params)),
     activity && allCharts(activity),

@@ -9,16 +9,16 @@ import { action } from './ask.js'
 import { mostLeases } from './attempts.js'
 import { fact, h } from './dom.js'
 import { parse } from './json.js'
-import { kindAddress, processLink } from './links.js'
+import { keysOf, kindAddress, processLink, tags } from './links.js'
 import { Output } from './output.js'
 import { openQuestions, questionList } from './questions.js'
 import { replayAdvice } from './replay_advice.js'
-import { lineTold, ranFor, stateMark } from './rows.js'
+import { blockage, lineTold, ranFor, stateMark } from './rows.js'
 import { short, spaced } from './text.js'
 import { budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, attempts, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
+import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Job')
@@ -68,6 +68,7 @@ export function show(data) {
     h('section', { class: 'lead process' },
       h('h1', {}, short(record.id)),
       h('p', {}, stateMark(record), h('span', {}, summary(withTitles(record, history), lease))),
+      blockage(record),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
       h('div', { class: 'actions' }, actionsOf(record, lease, history.titles).map(({ name, act }) => action(name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
@@ -76,7 +77,7 @@ export function show(data) {
       fact('Submitted', instant(record.created_at_ms)),
       fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
       fact('Duration', ranFor(record)),
-      fact('Attempts', attempts(record) ? number(attempts(record)) : record.status.state === 'running' && 'none yet'),
+      fact('Attempts', record.view?.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
       fact('Usage', ownUsage(record)),
       treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
       fact('Steps wait for', stepWaits(record)),
@@ -85,7 +86,8 @@ export function show(data) {
       fact('Caused by', !record.parent && record.provenance.caused_by?.process_id && processLink(record.provenance.caused_by.process_id)),
       data.childCount > 0 && fact('Children', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, number(data.childCount))),
       fact('Descendants', descendantsTold(record.descendants)),
-      fact('Labels', record.policy?.labels && Object.entries(record.policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`)))),
+      fact('Keys', keysOf(record).length > 0 && tags(keysOf(record))),
+      fact('Labels', record.policy?.labels && tags([], record.policy.labels))),
     replayAdvice(record),
     budgetSection(record),
     questionList(record.id, questions),

@@ -12,10 +12,10 @@ export const lasts = { '': 'Any time', '15m': 'Last 15 minutes', '1h': 'Last hou
 const moments = { registered: 'Submission time', ended: 'Finish time' }
 
 // texts are the names in the address of the texts of a filter.
-const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
+const texts = { kind: 'kind', key: 'key', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
 
 // These filters look for particular processes, which may well be children.
-const wantsRoots = (params) => !['id', 'owner', 'cause', 'version', 'look'].some((name) => params.get(name))
+const wantsRoots = (params) => !['id', 'key', 'owner', 'cause', 'version', 'look'].some((name) => params.get(name))
 
 // A bulk operation can select roots only from format 3 on, and a list shows what one would select.
 let hasRoots = false
@@ -45,7 +45,7 @@ export function queryOf(params) {
 // labelOf reads name=value.
 export function labelOf(text) {
   const [key, ...value] = text.split('=')
-  return { [key.trim()]: value.join('=').trim() }
+  return { [fromField(key)]: fromField(value.join('=')) }
 }
 
 function unreadable(params, name, wanted) {
@@ -80,7 +80,7 @@ function lastBegins(params) {
 // in the reader's zone.
 const local = (ms) => ms ? new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace(/:00$/, '') : ''
 
-const rare = ['id', 'owner', 'cause', 'version', 'time', 'since', 'until']
+const rare = ['key', 'id', 'owner', 'cause', 'version', 'time', 'since', 'until']
 
 export function queryForm(query, params, kinds) {
   const text = (name, placeholder, more) => h('input', { name, placeholder, value: toField(params.get(name) ?? ''), autocomplete: 'off', spellcheck: 'false', autocapitalize: 'off', ...more })
@@ -104,6 +104,7 @@ export function queryForm(query, params, kinds) {
       !narrow.matches && common),
     h('details', { open: used > 0 && !narrow.matches }, h('summary', {}, narrow.matches ? 'More' : 'More filters', used > 0 && ` (${used})`), h('div', {},
       narrow.matches && common,
+      field('Key', text('key', 'any')),
       field('ID prefix', text('id', 'any')),
       field('Worker', text('owner', 'any')),
       field('Caused by', text('cause', 'job ID')),

@@ -8,7 +8,7 @@ import { call, forget, now } from './api.js'
 import { announce, refresh } from './app.js'
 import { random } from './ask.js'
 import { h, update } from './dom.js'
-import { processLink } from './links.js'
+import { processLink, tags } from './links.js'
 import { payloadView } from './payload.js'
 import { json, short, spaced, visible } from './text.js'
 import { formats } from './text_formats.js'
@@ -21,6 +21,8 @@ import { instant, within } from './words.js'
  * @property {string} name
  * @property {number} number
  * @property {string} [kind]
+ * @property {string[]} [keys]
+ * @property {Record<string, string>} [labels]
  * @property {number} [asked_at_ms]
  * @property {number} [deadline_ms]
  * @property {string} [title]
@@ -127,7 +129,7 @@ export class QuestionCard {
   }
 
   contents() {
-    const { process_id: job, kind, name } = this.question
+    const { process_id: job, kind, name, keys, labels } = this.question
     const origin = [this.namesJob && processLink(job), this.namesJob && kind && short(kind), this.title !== name && short(name)].filter(Boolean)
     const problem = this.problemText()
     return h('div', { class: this.closed ? 'question closed' : 'question' },
@@ -140,7 +142,9 @@ export class QuestionCard {
         this.status(),
         h('div', { class: 'fields' }, this.inJSON ? this.jsonControl() : this.form?.shape !== 'decision' && this.form?.fields.map((_, i) => this.control(i))),
         h('div', { class: 'answers' }, this.buttons()),
-        h('p', { class: 'problem', role: 'alert', tabindex: problem.length > 100 && 0 }, problem)))
+        h('p', { class: 'problem', role: 'alert', tabindex: problem.length > 100 && 0 }, problem)),
+      // These links come last, so that Tab reaches the same button on every card.
+      this.namesJob && (keys || labels) && h('p', {}, tags(keys, labels)))
   }
 
   problemText() {

@@ -3,10 +3,10 @@
 import { now } from './api.js'
 import { announce } from './app.js'
 import { h, narrow, table } from './dom.js'
-import { processAddress, processLink } from './links.js'
+import { keysOf, processAddress, processLink, tags } from './links.js'
 import { json, short, visible } from './text.js'
 import { treeUsage } from './usage.js'
-import { ago, attempts, dayAndClock, descendantsTold, elapsed, failing, failure, number, told } from './words.js'
+import { ago, dayAndClock, descendantsTold, elapsed, failure, number, told } from './words.js'
 
 const submitted = (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now())
 
@@ -23,18 +23,18 @@ const family = ({ parent, provenance, descendants }) => [
   parent && `child of ${short(provenance.caused_by.process_id)}`, descendants && `descendants: ${descendantsTold(descendants)}`,
 ].filter(Boolean).join('; ')
 
-const phases = { running: 'Running', queued: 'Queued', waiting: 'Waiting' }
+const phases = { running: 'Running', queued: 'Queued', waiting: 'Waiting', backing_off: 'Retrying' }
 const ends = { completed: 'Completed', failed: 'Failed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
 
-const styles = { Failed: 'alarm', Retrying: 'alarm', Running: 'held' }
+const styles = { Failed: 'alarm', Retrying: 'alarm', Blocked: 'alarm', Running: 'held' }
 
 // stateName is one word. A leader of 0.3.0 serves no view, and so no phase.
 function stateName(record) {
   const { status, view } = record
   if (status.state !== 'running') return ends[status.state] ?? status.state
-  const { attempt, step } = failing(record)
   if (record.runs?.cancellation) return 'Canceling'
-  if (attempt || step) return 'Retrying'
+  if (view?.blocked) return 'Blocked'
+  if (view?.failing) return 'Retrying'
   if (view?.waits?.some((wait) => wait.type === 'limit') && !view.holder) return 'Throttled'
   return phases[view?.phase] ?? 'Unfinished'
 }
@@ -46,16 +46,24 @@ function details(record) {
   return [text, family(record), treeUsage(record) && `used ${treeUsage(record)}`].filter(Boolean).join('; ')
 }
 
+// blockage says that the failing holder of a serial key keeps other jobs from running.
+export function blockage({ view, serial, serial_wait: wait }) {
+  const text = view?.blocked ? ['Blocked by ', processLink(wait.holder), ', which is failing']
+    : view?.blocking && ['Blocks ', h('a', { href: `processes?key=${encodeURIComponent(serial.key)}` }, 'the jobs queued behind it')]
+  return text && h('p', { class: 'blockage' }, h('span', { class: 'alarm' }, text))
+}
+
 export function rows(records, order = 'newest') {
   const columns = [['ID', 'id'], ['State', 'state'], ['Kind', 'kind'], ['Details', 'told'], ['Attempts', 'attempts'], ['Duration', 'lasted'], [order === 'ended' ? 'Finished' : 'Submitted', 'when']]
   return table({ class: 'list processes', 'data-key': 'rows', 'aria-label': 'Jobs' }, columns, records.map((record) => {
     const state = stateName(record)
     return h('tr', { 'data-key': record.id, 'data-row': true },
-      h('th', { scope: 'row', class: 'id' }, h('a', { href: processAddress(record.id), title: visible(record.id) }, h('b', {}, short(record.id, narrow.matches ? 28 : 34)))),
+      h('th', { scope: 'row', class: 'id' }, h('a', { href: processAddress(record.id), title: visible(record.id) }, h('b', {}, short(record.id, narrow.matches ? 28 : 34))),
+        h('p', { class: 'tags' }, tags(keysOf(record), record.policy?.labels))),
       h('td', { class: `state ${styles[state] ?? ''}` }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
       h('td', { class: 'kind' }, short(record.identity.kind)),
-      h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record)),
-      h('td', { class: 'attempts' }, attempts(record) > 0 && number(attempts(record))),
+      h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record), blockage(record)),
+      h('td', { class: 'attempts' }, record.view?.attempts > 0 && number(record.view.attempts)),
       h('td', { class: 'lasted' }, record.runs?.attempts > 0 || record.first_started ? ranFor(record) : ''),
       h('td', { class: 'when' }, (order === 'ended' ? finished : submitted)(record)))
   }))
@@ -73,8 +81,7 @@ const names = { running: 'unfinished', completed: 'completed', failed: 'failed',
 
 export function stateMark(record) {
   const state = record.status.state
-  const { attempt, step } = state === 'running' ? failing(record) : {}
-  return h('svg', { class: `mark ${state}${attempt || step ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
+  return h('svg', { class: `mark ${state}${record.view?.failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
     (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
 }
 

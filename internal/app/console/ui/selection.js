@@ -64,8 +64,8 @@ export async function readAlong(run, address) {
  */
 export function failedRow(record, history) {
   if (record.status.state === 'running') {
-    const { attempt, step } = failing(record)
-    if (!step || attempt?.at_ms >= step.at_ms) return undefined
+    const { step } = failing(record)
+    if (!step) return undefined
     return history.retried.get(step.step)
   }
   const causes = record.status.await_output?.raw?.causes

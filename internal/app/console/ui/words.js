@@ -112,28 +112,17 @@ export function innermost({ code, message = '' }) {
 // stepFailure says why a step is being retried, and which. A narrow list cuts off the end.
 export const stepFailure = ({ step, attempts = 1, ...error }) => `${failure(innermost(error))}; step ${short(step)} failed ${attempts === 1 ? 'once' : `${attempts} times`}`
 
-// failing returns the attempt and the step that an unfinished process has not recovered from, by
-// the rule that the cluster uses for filters and counts (spec 3.20).
-export function failing({ wait, runs = {} }) {
-  const { parked, not_before_ms: notBefore, last_failure: last, past_leases: leases, failing_steps: steps } = runs
-  const lease = leases?.at(-1)
-  const failedLast = last && lease && lease.ended_at_ms === last.at_ms && (lease.code ?? '') === last.code
-  return { attempt: failedLast && !parked && !wait ? last : undefined, step: parked && !notBefore ? undefined : steps?.at(-1) }
-}
+// failing returns the failure that the view names: that of an attempt or of a step.
+export const failing = ({ view, runs = {} }) => ({
+  attempt: view?.failing === 'attempt' ? runs.last_failure : undefined,
+  step: view?.failing === 'step' ? runs.failing_steps.at(-1) : undefined,
+})
 
 // noun is "job" for a process that has a journal, and "process" for any other.
 export const noun = (record) => record.event_types?.some(({ name }) => name === 'work.step') ? 'job' : 'process'
 
 // cleanupMs is the cleanup timeout, which is an hour for a workflow that has none. See rules.CleanupMs.
 export const cleanupMs = ({ runs, policy }) => policy?.cleanup_ms || (runs?.workflow ? 3_600_000 : 0)
-
-// attempts counts the failed attempts and the one after them. runs.attempts also counts each wake-up.
-export function attempts({ runs = {}, view, status }) {
-  const past = runs.past_leases ?? []
-  const failed = Math.max(runs.failures ?? 0, past.filter((lease) => lease.code).length)
-  const lastFailed = Boolean(past.at(-1)?.code) && !view?.holder && status.state !== 'completed'
-  return Math.min(runs.attempts ?? 0, lastFailed ? failed : failed + 1)
-}
 
 const awaitedThings = {
   signal: ({ name }) => name ? `signal ${short(name)}` : 'a signal or an answer',
@@ -184,7 +173,7 @@ export function told(record, now) {
   }
   const waits = [canceling(record), doing(record, now)].filter(Boolean).join(', ')
   const { attempt, step } = failing(record)
-  if (step && !(attempt?.at_ms >= step.at_ms)) return `${stepFailure(step)}; ${waits}`
+  if (step) return `${stepFailure(step)}; ${waits}`
   if (attempt) {
     // Some failures use no attempt, and show only in the past leases.
     const inARow = runs.past_leases.length - 1 - runs.past_leases.findLastIndex((lease) => !lease.code)
