@@ -1,5 +1,5 @@
 // Submits and cancels the turns of a chat, in the web process.
-import { codes, type Job } from "holdfast-sdk";
+import { codes, HoldfastError, type Job } from "holdfast-sdk";
 import * as history from "./history.ts";
 import type { Chat } from "./history.ts";
 import { app, spendingKey, turn } from "./turn.ts";
@@ -45,7 +45,12 @@ export async function unfinished(chat: Chat): Promise<Job[]> {
   return history.turns(chat).flatMap(({ job }) => jobs.filter(({ id }) => id === job));
 }
 
-async function cancel(job: string, reason: string) {
-  await app.cancel(job, { reason });
-  await app.wait(job); // for its last save
+export async function cancel(job: string, reason: string) {
+  try {
+    await app.cancel(job, { reason });
+    await app.wait(job); // for its last save
+  } catch (error) {
+    const finished = error instanceof HoldfastError && ["Terminal", "NotFound"].includes(error.code);
+    if (!finished) throw error;
+  }
 }

@@ -1,6 +1,7 @@
 // The chats are in the application's database, so they outlive their jobs.
 import { DatabaseSync } from "node:sqlite";
 import type { ModelMessage } from "ai";
+import { PermanentError } from "holdfast-sdk";
 import type { Reply } from "holdfast-sdk/ai";
 
 export type Chat = { id: string; user: string };
@@ -69,7 +70,7 @@ export function load(job: string) {
   const [own, ...earlier] = sql.all`SELECT turns.* FROM turns JOIN turns AS own USING (chat)
     WHERE own.job = ${job} AND turns.position <= own.position
     ORDER BY turns.position DESC LIMIT ${maxMessages}`.map(parseTurn);
-  if (!own) throw new Error(`no turn has the job ${job}`);
+  if (!own) throw new PermanentError("no_turn", `no turn has the job ${job}`);
 
   const messages: ModelMessage[] = [{ role: "user", content: own.text }];
   // Only whole turns are added, so no tool call loses its result.

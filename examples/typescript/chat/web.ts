@@ -11,7 +11,7 @@ import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
 import { z } from "zod";
-import { cancelBlocking, send, stop, submitSaved, unfinished } from "./chat.ts";
+import { cancel, cancelBlocking, send, stop, submitSaved, unfinished } from "./chat.ts";
 import * as history from "./history.ts";
 import type { Chat, Turn } from "./history.ts";
 import { app, spendingKey } from "./turn.ts";
@@ -22,7 +22,9 @@ const userMessage = z.object({
   parts: z.tuple([z.object({ type: z.literal("text"), text: z.string().trim().min(1).max(4000) })]),
 });
 
-const web = new Hono<{ Variables: { chat: Chat } }>();
+type Env = { Variables: { chat: Chat } };
+
+const web = new Hono<Env>();
 web.use(secureHeaders(), csrf(), bodyLimit({ maxSize: 1024 * 1024 }));
 web.get("/build/*", serveStatic({ root: import.meta.dirname }));
 
@@ -33,7 +35,7 @@ web.get("/", (c) => {
 });
 
 // This guards all routes below.
-web.use("/chats/:id/*", async (c, next) => {
+web.use("/chats/:id/*", async (c: Context<Env, "/chats/:id/*">, next) => {
   const chat = history.findChat({ id: c.req.param("id"), user: userOf(c) });
   if (!chat) throw new HTTPException(404, { message: "You have no such chat." });
   c.set("chat", chat);
@@ -64,7 +66,7 @@ web.post("/chats/:id/messages", async (c) => {
   const old = findJob();
   if (old && c.req.query("trigger") === "regenerate-message") {
     if (old !== history.turns(chat).at(-1)?.job) return c.text("The chat has newer messages. Reload the page.", 409);
-    await stop(chat); // so that the new job knows all tool calls of the old one
+    await cancel(old, "the user wants another reply"); // so that the new job knows all tool calls of the old one
     history.replaceJob(chat, old);
   }
   await send(chat, data.id, data.parts[0].text);
