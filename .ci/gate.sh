@@ -32,7 +32,7 @@ in_idle_time lint >"$fresh/lint.log" 2>&1 &
 lint=$!
 
 step "SDKs"
-sdk/check python typescript python-lint python-agents python-replay python-workflows typescript-workflows typescript-lint api scenarios
+sdk/check python:{1..2} typescript python-lint python-agents python-replay python-workflows typescript-workflows typescript-lint api scenarios
 
 step "generated code, API lists and stored data"
 # These tests build no release. The last step checks the generated Go code and the released logs,

@@ -70,7 +70,7 @@ func TestRun_Gate(t *testing.T) {
 		"data race":                {env: []string{"FAIL=go test -race *", "EXITS=66"}, fails: true},
 		"linter fails":             {env: []string{"FAIL=go vet *", "EXITS=1"}, fails: true},
 		"protos break a release":   {env: []string{"FAIL=buf breaking *", "EXITS=1"}, fails: true},
-		"an SDK fails":             {env: []string{"FAIL=check python *", "EXITS=1"}, fails: true},
+		"an SDK fails":             {env: []string{"FAIL=check python:*", "EXITS=1"}, fails: true},
 		"injection finds a bug":    {env: []string{"FAIL=jepsen run *", "EXITS=1"}, fails: true},
 		"injection has no verdict": {env: []string{"FAIL=jepsen run *", "EXITS=2"}, lists: "FLAKY: jepsen run", ends: passed},
 		"needs no browser":         {absent: "chromium", env: []string{"USER_ID=1000"}, ends: passed},
