@@ -87,7 +87,7 @@ function follow(chat: Chat, job: string | undefined, message?: UIMessage): Respo
   const turn = history.turns(chat).find((turn) => turn.job === job);
   if (!turn) throw new HTTPException(404, { message: "The chat has no such reply. Reload the page." });
   const stream = followTurn(app, turn.job, { message, spendingKey: spendingKey(chat.user) });
-  return createUIMessageStreamResponse({ stream });
+  return createUIMessageStreamResponse({ stream, keepAliveMs: 15_000 }); // proxies close silent connections
 }
 // endregion
 

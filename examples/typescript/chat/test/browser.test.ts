@@ -128,18 +128,23 @@ test("Stop aborts the model request and the queued turns, and the refund is reme
   assert.deepEqual(await states(), ["cancelled", "cancelled"]);
 });
 
-test("Stop withdraws an approval", async () => {
+test("Stop withdraws an approval, and Regenerate asks again", async () => {
   await askForRefund();
   await button("Stop").click();
-  await expectChat("Refund it", unfinished);
+  await expectChat("Refund it", "No reply");
   assert.deepEqual(await states(), ["cancelled"]);
+  await button("Regenerate").click();
+  (await model.next()).call("refund");
+  await button("Approve").waitFor();
 });
 
 test("a new message withdraws an approval", async () => {
   await askForRefund();
   await send("Never mind");
   (await model.next()).finish("Fine");
-  await expectChat("Refund it", unfinished, "Never mind", "Fine");
+  await see(unfinished);
+  await page.reload(); // a turn that has run no tool has saved nothing
+  await expectChat("Refund it", "No reply", "Never mind", "Fine");
   assert.equal(paid(), 0);
 });
 
@@ -148,7 +153,7 @@ test("a queued message withdraws an approval that comes after it", async () => {
   await send("Never mind");
   request.call("refund");
   (await model.next()).finish("Fine");
-  await expectChat("Hello", "First half", unfinished, "Never mind", "Fine");
+  await expectChat("Hello", "No reply", "Never mind", "Fine");
 });
 
 test("the messages behind a failed turn get their replies in order, and know of its refund", async () => {
@@ -225,7 +230,9 @@ test("a deploy that changes a tool stalls its open approval visibly, and a new m
   (await model.next()).call("refund", { order: "42", region: "EU" });
   await button("Approve").click();
   (await model.next()).finish("Done");
-  await expectChat("Refund it", unfinished, "Once more", refunded, "Done");
+  await see(unfinished);
+  await page.reload(); // a turn that has run no tool has saved nothing
+  await expectChat("Refund it", "No reply", "Once more", refunded, "Done");
   assert.equal(paid(), 1);
 });
 
