@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"math"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -170,7 +169,7 @@ func (s *state) annotateKeys(record *registry.ProcessRecord, p *process) {
 // Blocker returns the ID of the holder of a serial key if it is failing while others wait, or "".
 func (v View) Blocker(key string) string {
 	first, _ := v.state.keyed.oldest(serialName(key))
-	last, held := v.state.keyed.newestBefore(serialName(key), math.MaxUint64)
+	last, held := v.state.keyed.newestBefore(serialName(key), never)
 	if p, ok := v.state.processes.Get(first.id); ok && held && first != last && !p.ended() && p.failing() {
 		return first.id
 	}

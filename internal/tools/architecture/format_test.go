@@ -48,7 +48,8 @@ var reached = map[string]string{
 		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
-	"spec 5.36 fixes the condition of an update": `SamePolicy`,
+	"spec 5.36 fixes the condition of an update":  `SamePolicy`,
+	"spec 3.20 fixes which keys a filter matches": `Keys`,
 	"spec A32 fixes the IDs of the copies that a retry makes": `
 		RetryMark="-retry-" IsNumberedCopy`,
 	"spec 9.6 fixes whose children can be replaced": `EventProgress="work.progress"`,
