@@ -132,7 +132,11 @@ async def history(messages: Chat) -> list[dict[str, Any]]:
 @api.post("/api/chat/{chat}/stop", status_code=204)
 async def stop(messages: Chat) -> None:
     for job in await running_jobs(messages[-1]):
-        await app.cancel(job, "the user has stopped the reply")
+        try:
+            await app.cancel(job, "the user has stopped the reply")
+        except ClusterError as error:
+            if error.code != "Terminal":  # the job has just finished
+                raise
 
 
 async def staff_only(user: User) -> None:

@@ -1,4 +1,5 @@
 // Submits and cancels the turns of a chat, in the web process.
+import { setTimeout } from "node:timers/promises";
 import { codes, HoldfastError, type Job } from "holdfast-sdk";
 import * as history from "./history.ts";
 import type { Chat } from "./history.ts";
@@ -11,6 +12,7 @@ export async function send(chat: Chat, message: string, text: string) {
   history.addTurn(chat, message, text); // with the ID of its job
   await submitSaved();
   await cancelBlocking(chat);
+  watchQueue(chat).catch(console.error); // repeats that while a turn is queued
 }
 
 /** The table is an outbox. A job's ID is an idempotency key, so this can be repeated after a crash. */
@@ -32,6 +34,14 @@ export async function cancelBlocking(chat: Chat) {
 }
 // endregion
 
+/** An earlier turn may begin to wait only after the message was sent. */
+async function watchQueue(chat: Chat) {
+  while ((await unfinished(chat)).length > 1) {
+    await setTimeout(1000);
+    await cancelBlocking(chat);
+  }
+}
+
 export async function stop(chat: Chat) {
   await submitSaved();
   const jobs = await unfinished(chat);
@@ -42,7 +52,11 @@ export async function stop(chat: Chat) {
 /** Returns the chat's unfinished jobs, oldest first. */
 export async function unfinished(chat: Chat): Promise<Job[]> {
   const jobs = await Array.fromAsync(app.jobs({ kind: turn.kind, labels: { chat: chat.id } }));
-  return history.turns(chat).flatMap(({ job }) => jobs.filter(({ id }) => id === job));
+  const turns = history.turns(chat);
+  // An operator has copied these jobs, or continued replaced ones. They would block the chat.
+  const strays = jobs.filter(({ id }) => !turns.some(({ job }) => job === id));
+  for (const { id } of strays) await cancel(id, "the chat has no such turn");
+  return turns.flatMap(({ job }) => jobs.filter(({ id }) => id === job));
 }
 
 export async function cancel(job: string, reason: string) {

@@ -26,7 +26,8 @@ class Module:
 
     def find(self, name: str) -> Definition | None:
         """Returns the definition of a name, unless it comes from another package."""
-        for node in self.body:
+        blocks = [node for node in self.body if isinstance(node, ast.With)]  # they guard imports
+        for node in [*self.body, *(inner for block in blocks for inner in block.body)]:
             if isinstance(node, ast.ImportFrom) and node.level and node.module:
                 for alias in node.names:
                     if name == (alias.asname or alias.name):

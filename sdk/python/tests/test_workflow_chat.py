@@ -48,6 +48,8 @@ class Provider(http.server.BaseHTTPRequestHandler):
         for index, word in enumerate(response.get("calls", ())):
             name, item = word.split(":")
             function = {"name": name, "arguments": json.dumps({"item": item})}
+            if item == "cut":
+                function["arguments"] = '{"item": '
             call = {"index": index, "id": item, "type": "function", "function": function}
             deltas.append({"tool_calls": [call]})
         fields = {"id": "id", "object": "chat.completion", "model": "mock", "created": 1}
@@ -205,7 +207,12 @@ def answering(job, *answers):
     """Returns the message of a page that has answered the calls of the first response."""
     call = {"type": "tool-pay", "state": "approval-responded"}
     parts = [
-        {**call, "toolCallId": f"{job.id}:{index}", "approval": {"approved": answer}}
+        {
+            **call,
+            "toolCallId": f"{job.id}:{index}",
+            "input": {"item": "ab"[index - 1]},
+            "approval": {"approved": answer},
+        }
         for index, answer in enumerate(answers, 1)
     ]
     return {"id": job.id, "role": "assistant", "parts": parts}
@@ -242,6 +249,61 @@ def test_the_page_answers_and_gets_only_the_rest(agent, begin, follow, saves):
     assert summary(saves[-1]) == ["|", "output-denied", "output-available", "|", "Done."]
 
 
+def test_the_approval_of_another_input_is_not_passed_on(app, begin, follow):
+    job = begin(with_pydantic_ai(), calling("pay:z"))
+    assert "Reload" in follow(job, message=answering(job, True))[-1]["errorText"]
+    assert app.sync.get(job).questions
+
+
+def test_the_history_has_no_invalid_arguments(agent, begin, follow, saves, provider, results_in):
+    follow(begin(agent(), calling("look:cut")))
+    results_in(agent, saves[-1])
+    (call,) = provider.requests[-1][0]["tool_calls"]
+    assert "INVALID_JSON" in json.loads(call["function"]["arguments"])
+
+
+def test_a_call_that_succeeds_after_a_continue_is_shown_so(app, begin, follow, effects):
+    async def flaky(item: str) -> str:
+        effects.append(item)
+        if len(effects) == 1:
+            raise PermanentError("down", "try later")
+        return "done"
+
+    job = begin(with_pydantic_ai(flaky), calling("flaky:a"))
+    failure(app, job)
+    app.sync.continue_job(job)
+    assert "tool-output-available" in types(follow(job))
+
+
+def test_regenerating_replaces_a_structured_output(begin, follow, saves):
+    clerk = pydantic_agent()
+    output = pydantic_ai.ToolOutput(look, name="look")
+
+    async def converse(turn):
+        await clerk.run("Hello", output_type=output, capabilities=[HoldfastChat(turn)])
+
+    for item in ("first", "second"):
+        follow(begin(converse, calling(f"look:{item}")))
+    assert "second" in str(saves[-1])
+    assert "first" not in str(saves[-1])
+
+
+def test_an_input_guardrail_does_not_get_the_previous_reply(begin, follow, effects):
+    def check(_context, _agent, input):
+        effects.append(input)
+        return agents.GuardrailFunctionOutput(None, False)
+
+    model = agents.OpenAIChatCompletionsModel("mock", client())
+    clerk = agents.Agent("clerk", model=model, input_guardrails=[agents.InputGuardrail(check)])
+
+    async def converse(turn):
+        await HoldfastRunner().run(clerk, "Hello", chat=turn)
+
+    follow(begin(with_openai_agents(), calling("look:a")))
+    follow(begin(converse))
+    assert effects == ["Hello"]
+
+
 def test_a_partial_response_on_the_page_is_replaced(begin, follow):
     job = begin(with_pydantic_ai(), calling("pay:a"))
     message = answering(job, True)
@@ -259,7 +321,7 @@ def test_a_malformed_message_is_ignored(begin, follow):
     job = begin(with_pydantic_ai(), calling("pay:a"))
     whole, valid = follow(job), answering(job, True)
     (part,) = valid["parts"]
-    parts = [None, "text", {}, *({**part, key: [1]} for key in part)]
+    parts = [None, "text", {}, *({**part, key: [1]} for key in part if key != "input")]
     for message in ("text", [], {**valid, "parts": 1}, {**valid, "parts": parts}):
         assert follow(job, message=message) == whole
 

@@ -236,6 +236,15 @@ test("the page's approval is ignored unless the user approves", async () => {
   assert.deepEqual(resultsIn(saved()), ["The tool call was denied."]);
 });
 
+test("the approval of another input is not passed on", async () => {
+  const { id } = await start(streaming(calling("pay")), { pay });
+  const page = await Page.open(id);
+  Object.assign(page.lastMessage?.parts[1] ?? {}, { input: { before: "a restart" } });
+  await page.answer(true);
+  assert.match(page.error?.message ?? "", /Reload/);
+  assert.equal((await app.get(id)).questions.length, 1);
+});
+
 test("after a gap, the page gets the approval, and finally is told to reload", async () => {
   const long = new MockLanguageModelV4({
     doGenerate: async (call) => {

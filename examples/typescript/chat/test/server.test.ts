@@ -25,7 +25,8 @@ test("no route accepts another user's chat or job", async () => {
   (await model.next()).call("refund");
   await response.text();
   const job = await lastJob(owner.id);
-  const call = { type: "tool-refund", toolCallId: `${job}:1`, input: {}, approval: { id: `${job}:1`, approved: true } };
+  const input = { order: "42" };
+  const call = { type: "tool-refund", toolCallId: `${job}:1`, input, approval: { id: `${job}:1`, approved: true } };
   const approval = { id: job, role: "assistant", parts: [{ ...call, state: "approval-responded" }] };
 
   const responses = await Promise.all([
@@ -138,6 +139,24 @@ test("a new message cancels a turn that waits for the limit while no page follow
   const response = await chat.request("/messages", userMessage("More"));
   assert.equal((await app.get(job.id)).state, "cancelled");
   await response.text();
+});
+
+test("a queued message cancels a turn that asks for an approval later", async () => {
+  const chat = await newChat();
+  const first = await chat.request("/messages", userMessage("Refund it"));
+  const request = await model.next();
+  const second = await chat.request("/messages", userMessage("Never mind"));
+  request.call("refund");
+  (await model.next()).finish("All right");
+  assert.match(await second.text(), /All right/);
+  await first.text();
+});
+
+test("a job that the history does not know cannot block its chat", async () => {
+  const chat = await newChat();
+  const options = { serialKey: `chat/${chat.id}`, labels: { chat: chat.id }, delayMs: 3_600_000 };
+  await app.submit("chat-turn", {}, options);
+  assert.deepEqual(await chat.exchange("Hello"), ["user: Hello"]);
 });
 
 test("a new version of the workflow handles the next message of an old chat", async () => {

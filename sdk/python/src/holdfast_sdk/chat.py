@@ -73,6 +73,9 @@ class _Follower:
             request["cursor"] = read["cursor"]
             for event in self._parse(read["chunks"]):
                 if self._user_approves and is_tool(event) and "question" in event:
+                    if self._page.has_another_call(event):
+                        yield _error(_INCOMPLETE)
+                        return
                     await self._answer(event["toolCallId"], event["question"])
                 for chunk in self._page.add(event):
                     yield chunk

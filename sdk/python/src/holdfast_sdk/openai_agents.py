@@ -109,14 +109,13 @@ class HoldfastRunner:
         config = RunConfig(**given) if isinstance(given, dict) else given or RunConfig()
         _check_run(where, input, options, config)
         draft = OpenAIDraft(chat, config) if chat else None
-        if draft and draft.messages:
-            input = agents.ItemHelpers.input_to_new_input_list(input) + copy.deepcopy(
-                draft.messages
-            )
         name = self._settings.name or agent.name
         settings = dataclasses.replace(self._settings, name=name, draft=draft)
         copies = _Copies(settings, input)
         options["run_config"] = copies.config(config)
+        if draft and draft.messages:
+            input = agents.ItemHelpers.input_to_new_input_list(input)
+            input += copy.deepcopy(draft.messages)
         try:
             with own_scope(settings.name):
                 return await _run(copies.agent(agent), input, options, settings)
@@ -229,7 +228,7 @@ class _Copies:
         return durable
 
     def _guardrails(self, guardrails: list[Any] | None) -> list[Any]:
-        return [_durable_guardrail(each, self._settings.name) for each in guardrails or ()]
+        return [_durable_guardrail(each, self._settings, self._input) for each in guardrails or ()]
 
 
 def _has_callback(target: Handoff[Any, Any]) -> bool:
@@ -240,13 +239,16 @@ def _has_callback(target: Handoff[Any, Any]) -> bool:
     return True
 
 
-def _durable_guardrail(guardrail: Any, agent_name: str) -> Any:
+def _durable_guardrail(guardrail: Any, settings: Settings, input: object) -> Any:
     """A guardrail often asks a model, whose verdict a replay must not change."""
     of_tool = isinstance(guardrail, agents.ToolInputGuardrail)
     verdict_type = agents.ToolGuardrailFunctionOutput if of_tool else agents.GuardrailFunctionOutput
     title = guardrail.get_name()
 
     async def check(*args: Any) -> Any:
+        if settings.draft and isinstance(guardrail, agents.InputGuardrail):
+            args = (*args[:2], input)  # without what stays of a previous reply
+
         async def decide() -> Any:
             verdict = guardrail.guardrail_function(*args)
             if inspect.isawaitable(verdict):
@@ -255,7 +257,7 @@ def _durable_guardrail(guardrail: Any, agent_name: str) -> Any:
 
         where = current_position()
         call_id = args[0].context.tool_call_id if of_tool else None
-        name = names_in(where).take(with_tool_call(f"{agent_name}__guardrail {title}", call_id))
+        name = names_in(where).take(with_tool_call(f"{settings.name}__guardrail {title}", call_id))
         return verdict_type(**await agent_step(where, name, decide, (), {"title": title}, {}))
 
     durable = dataclasses.replace(guardrail, guardrail_function=check, name=title)

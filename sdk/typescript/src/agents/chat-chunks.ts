@@ -78,5 +78,6 @@ export class Page {
 }
 
 function progressOf(part: ToolPart): number {
+  if (part.state === "output-available") return openStates.length + 1; // `job continue` may finish a failed call
   return isOpen(part) ? openStates.findIndex((state) => state === part.state) : openStates.length;
 }

@@ -1,4 +1,5 @@
 // Follows the turn of a chat for its page, in the web process. Spec 18.3.
+import { isDeepStrictEqual } from "node:util";
 import type { UIMessage, UIMessageChunk } from "ai";
 import type { StreamChunk } from "../transcript.js";
 import { codes } from "../values/codes.js";
@@ -7,7 +8,7 @@ import type { Job } from "../values/job.js";
 import type * as wire from "../values/wire.js";
 import type { Holdfast } from "../worker/app.js";
 import { Page } from "./chat-chunks.js";
-import { type ChatEvent, chatStream, isTool } from "./chat-events.js";
+import { type ChatEvent, chatStream, isTool, type ToolPart } from "./chat-events.js";
 
 export interface FollowTurnOptions {
   /** The reply that the page has sent back with its approvals. The job gets those, and the page gets only the rest. */
@@ -83,7 +84,7 @@ class Follower {
       const read = await this.#app.transport.call<wire.StreamPage>("ReadStream", request, this.#signal, silenceMs);
       request.cursor = read.cursor;
       for (const event of read.chunks.flatMap((chunk) => this.#parse(chunk))) {
-        if (isTool(event) && event.question) await this.#answer(event.toolCallId, event.question);
+        if (isTool(event) && event.question) await this.#answer(event, event.question);
         yield* this.#page.add(event);
       }
       if (read.state !== "running") {
@@ -114,13 +115,16 @@ class Follower {
   }
 
   /** The number comes from the stream, so the page cannot answer any other question of the job. */
-  async #answer(toolCallId: string, number: number): Promise<void> {
+  async #answer({ toolCallId, type, input }: ToolPart, number: number): Promise<void> {
     if (this.#options.userApproves === false) return;
     const shown = this.#page.tools.get(toolCallId);
     if (shown?.state !== "approval-responded") {
       this.#questions.add(number);
       return;
     }
+    // A restarted job can have another call under the same ID.
+    if (shown.type !== type || !isDeepStrictEqual(shown.input, input))
+      throw new Error("the page has answered for another tool call");
     try {
       await this.#app.answer(this.#id, shown.approval?.approved === true, { number });
     } catch (error) {

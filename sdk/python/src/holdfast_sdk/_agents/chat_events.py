@@ -1,5 +1,6 @@
 """The events of a chat's turn, and their translation into the chunks of `useChat`. Spec 18.2."""
 
+import json
 from collections.abc import Iterator
 
 from .._values.codec import Message
@@ -24,7 +25,14 @@ def closed(part: Message) -> Message:
 
 
 def _progress_of(part: Message) -> int:
+    if part["state"] == "output-available":  # `job continue` may finish a call that has failed
+        return len(OPEN_STATES) + 1
     return OPEN_STATES.index(part["state"]) if part["state"] in OPEN_STATES else len(OPEN_STATES)
+
+
+def _call_in(part: Message) -> object:
+    """A browser rounds large integers."""
+    return json.loads(json.dumps([part["type"], part.get("input")]), parse_int=float)
 
 
 class Page:
@@ -70,6 +78,10 @@ class Page:
                 yield {"type": f"{type}-start", "id": type}
             self._open_text = type
             yield {"type": f"{type}-delta", "id": type, "delta": event["text"]}
+
+    def has_another_call(self, part: Message) -> bool:
+        """A restarted job reuses its IDs, and must not get the approval of an earlier call."""
+        return _call_in(self.tools.get(part["toolCallId"], part)) != _call_in(part)
 
     def close(self) -> Iterator[Message]:
         """Follows the end of the job."""

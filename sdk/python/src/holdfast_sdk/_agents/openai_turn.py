@@ -39,7 +39,10 @@ class OpenAIDraft(Draft):
                 id, name = item["call_id"], item["name"]
                 result = {"type": _RESULT, "call_id": id, "output": NOT_RUN}
                 self.messages.append(result)
-                self.calls[id] = ChatCall(self, name, parse(item["arguments"] or "{}"), result)
+                input = parse(item["arguments"] or "{}")
+                if not isinstance(input, dict):  # a provider may reject it in every later turn
+                    item["arguments"] = json.dumps({"INVALID_JSON": item["arguments"]})
+                self.calls[id] = ChatCall(self, name, input, result)
                 if name in targets and not self._transfer:
                     self._transfer = {**result, "output": json.dumps({"assistant": targets[name]})}
 

@@ -158,7 +158,8 @@ def _result_of(call: messages.ToolCallPart, value: object, outcome: Any) -> mess
 
 
 def _has_result(message: Message) -> bool:
-    return any(part["part_kind"] == "tool-return" for part in message["parts"])
+    results = (part for part in message["parts"] if part["part_kind"] == "tool-return")
+    return any(part.get("tool_kind") != "output" for part in results)
 
 
 def _dump(message: messages.ModelMessage) -> Any:
