@@ -35,7 +35,7 @@ export async function cancelBlocking(chat: Chat) {
 // endregion
 
 /** An earlier turn may begin to wait only after the message was sent. */
-async function watchQueue(chat: Chat) {
+export async function watchQueue(chat: Chat) {
   while ((await unfinished(chat)).length > 1) {
     await setTimeout(1000);
     await cancelBlocking(chat);

@@ -11,7 +11,7 @@ import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
 import { z } from "zod";
-import { cancel, cancelBlocking, send, stop, submitSaved, unfinished } from "./chat.ts";
+import { cancel, cancelBlocking, send, stop, submitSaved, unfinished, watchQueue } from "./chat.ts";
 import * as history from "./history.ts";
 import type { Chat, Turn } from "./history.ts";
 import { app, spendingKey } from "./turn.ts";
@@ -49,6 +49,7 @@ web.get("/chats/:id/messages", async (c) => {
   // An outage may have interrupted `send`, or a turn may have begun to wait since.
   await submitSaved();
   await cancelBlocking(chat);
+  watchQueue(chat).catch(console.error);
   const [current] = await unfinished(chat);
   const turns = history.turns(chat);
   const queued = current ? turns.splice(turns.findIndex(({ job }) => job === current.id) + 1) : [];

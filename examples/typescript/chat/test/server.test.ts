@@ -154,7 +154,7 @@ test("a queued message cancels a turn that asks for an approval later", async ()
 
 test("a job that the history does not know cannot block its chat", async () => {
   const chat = await newChat();
-  const options = { serialKey: `chat/${chat.id}`, labels: { chat: chat.id }, delayMs: 3_600_000 };
+  const options = { serialKey: `chat/${chat.id}`, labels: { chat: chat.id }, notBefore: { afterMs: 3_600_000 } };
   await app.submit("chat-turn", {}, options);
   assert.deepEqual(await chat.exchange("Hello"), ["user: Hello"]);
 });
