@@ -72,7 +72,7 @@ func TestOutboxes_WhoMayRunARelay(t *testing.T) {
 
 // TestDeliverOutbox_LargestRequests fills requests with the rows that grow most on their way into the log.
 func TestDeliverOutbox_LargestRequests(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside the other tests, the race detector makes these calls time out.
 	c, ctx := dialAll(t, nodetest.Start(t, 1, withHTTP)), t.Context()
 	delivery := registry.OutboxDelivery{Name: "shop", TTLMs: 60_000}
 	nodetest.Eventually(t, "the cluster has outboxes", func() error {
