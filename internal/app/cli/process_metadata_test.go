@@ -15,7 +15,11 @@ func (d *desk) shown(args ...string) registry.ProcessRecord {
 	d.t.Helper()
 	text := d.must(append(args, "--output", "json")...)
 	record := decode[registry.ProcessRecord](d.t, text)
-	stored, err := d.GetProcess(d.t.Context(), record.ID)
+	ctx := d.t.Context()
+	if args[1] == "get" {
+		ctx = registry.WithView(ctx)
+	}
+	stored, err := d.GetProcess(ctx, record.ID)
 	if err != nil || ui.JSON(stored)+"\n" != text {
 		d.t.Errorf("shown  %sstored %s (%v)", text, ui.JSON(stored), err)
 	}

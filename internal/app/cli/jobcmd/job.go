@@ -64,10 +64,7 @@ the size, the hash and the command that prints it.
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
 		Args:    n.OneID(),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-			if n == cmdline.JobSubject { // the JSON of "process get" equals that of a write
-				ctx = registry.WithView(ctx)
-			}
-			r, err := s.GetProcess(ctx, args[0])
+			r, err := s.GetProcess(registry.WithView(ctx), args[0])
 			if err != nil {
 				return err
 			}
