@@ -205,7 +205,7 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 		a.term.Notice("warning: --%s takes one value, so only the last is used; run the command once for each", name)
 	}
 	a.conn.FallsBack = !cmd.Flags().Changed("addrs")
-	if a.term.Format == ui.FormatText { // scripts compare the JSON of a read with that of a write
+	if a.term.Format == ui.FormatText { // in JSON, only "get" adds the view to a record
 		cmd.SetContext(registry.WithView(cmd.Context()))
 	}
 	if showsLargeValues(cmd) {
