@@ -37,9 +37,10 @@ type node struct {
 	stop     context.CancelFunc
 }
 
-func (n *node) GetProcess(_ context.Context, request *pb.GetProcessRequest) (*pb.GetProcessResponse, error) {
+func (n *node) GetProcess(ctx context.Context, request *pb.GetProcessRequest) (*pb.GetProcessResponse, error) {
 	n.alone.Add(1)
-	return answerTo(request), nil
+	trailer := wire.AnswerTrailer(registry.AnswerInfo{LeaderID: request.GetProcessId()})
+	return answerTo(request), grpc.SetTrailer(ctx, trailer)
 }
 
 func answerTo(request *pb.GetProcessRequest) *pb.GetProcessResponse {
