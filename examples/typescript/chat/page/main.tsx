@@ -19,7 +19,6 @@ interface Saved {
 
 const url = location.pathname;
 
-// region page
 const transport = new DefaultChatTransport({
   // The server has the history, so it gets only the last message.
   prepareSendMessagesRequest: ({ messages, trigger }) => ({
@@ -65,7 +64,6 @@ function useSavedChat(onError: (error: Error) => void) {
   const busy = loading || chat.status === "submitted" || chat.status === "streaming";
   return { chat, queued, busy, load };
 }
-// endregion
 
 function ChatPage() {
   // A draft that is sent again after an error has the same ID, so it is stored once.
