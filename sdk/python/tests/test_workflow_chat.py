@@ -304,6 +304,14 @@ def test_an_input_guardrail_does_not_get_the_previous_reply(begin, follow, effec
     assert effects == ["Hello"]
 
 
+def test_a_large_output_reaches_the_history_but_not_the_page(agent, begin, follow, saves):
+    async def dump(item: str) -> str:
+        return item * 70_000
+
+    assert "too large to show" in str(follow(begin(agent(code=[dump]), calling("dump:x"))))
+    assert "x" * 70_000 in str(saves[-1]["messages"])
+
+
 def test_a_partial_response_on_the_page_is_replaced(begin, follow):
     job = begin(with_pydantic_ai(), calling("pay:a"))
     message = answering(job, True)

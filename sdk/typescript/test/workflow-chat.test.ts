@@ -245,6 +245,14 @@ test("the approval of another input is not passed on", async () => {
   assert.equal((await app.get(id)).questions.length, 1);
 });
 
+test("a large output reaches the history, but not the page", async () => {
+  const output = "x".repeat(70_000);
+  const { id, saved } = await start(streaming(calling("dump")), { dump: tool({ inputSchema, execute: () => output }) });
+  const page = await Page.open(id);
+  assert.match(JSON.stringify(page.lastMessage?.parts[1]), /too large to show/);
+  assert.deepEqual(resultsIn(saved()), [output]);
+});
+
 test("after a gap, the page gets the approval, and finally is told to reload", async () => {
   const long = new MockLanguageModelV4({
     doGenerate: async (call) => {
