@@ -786,7 +786,7 @@ func (c *Client) Diagnose(ctx context.Context, file string, cpuMs uint64) ([]byt
 	return ask(ctx, c, "Diagnose", wire.DiagnoseRequest(file, cpuMs), new(pb.DiagnoseResponse), wire.DiagnoseResult)
 }
 
-// RevokeToken revokes a token and the tokens created with it. Once it returns, no write is
+// RevokeToken revokes a token and the session tokens created with it. Once it returns, no write is
 // accepted with them. It is idempotent: revoking an unknown token is not an error.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.call(ctx, "RevokeToken", wire.RevokeTokenRequest(id), new(pb.RevokeTokenResponse))

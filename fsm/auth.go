@@ -67,7 +67,7 @@ type CreateToken struct {
 	TTLMs uint64 `codec:"2,omitempty"`
 }
 
-// RevokeToken removes a token and the tokens created with it.
+// RevokeToken removes a token and the session tokens created with it.
 type RevokeToken struct {
 	ID string `codec:"1,omitempty"`
 }

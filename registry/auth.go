@@ -57,7 +57,7 @@ type Tokens interface {
 	// Errors: InvalidArgument, PermissionDenied, Overloaded (too many tokens), Unsupported (the
 	// storage format is too old), OutcomeUnknown.
 	CreateToken(ctx context.Context, request TokenRequest) (secret string, token Token, err error)
-	// RevokeToken revokes a token and the tokens created with it. Once it returns, no write is
+	// RevokeToken revokes a token and the session tokens created with it. Once it returns, no write is
 	// accepted with them. It is idempotent: revoking an unknown token is not an error.
 	RevokeToken(ctx context.Context, id string) error
 	// ListTokens returns the valid tokens, ordered by ID.
@@ -103,7 +103,7 @@ type Token struct {
 	Scope    *SessionScope `codec:"5,omitempty" json:"scope,omitempty"`
 	EndsAtMs uint64        `codec:"6,omitempty" json:"ends_at_ms"`
 	// MadeBy is the caller that created the token, and MadeWith the ID of that caller's token, if
-	// it used one.
+	// it used one to create a [RoleSession] token.
 	MadeBy   string `codec:"7,omitempty" json:"made_by,omitempty"`
 	MadeWith string `codec:"8,omitempty" json:"made_with,omitempty"`
 	// MadeAtMs is the creation time, or 0 for a token created in storage format 1.
