@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-type sharedAppend = sharedWrite[[]registry.EventAppend, []registry.AppendedEvent]
+type sharedAppend = sharedWrite[registry.EventAppend, registry.AppendedEvent]
 
 // Append is like [Lease.AppendEvent], but returns only the position and time of the event. A [Client]
 // sends concurrent appends that have replay keys in one call, and repeats them without a client session.
@@ -17,12 +17,10 @@ func (l *Lease) Append(ctx context.Context, request registry.ProcessEventAppendR
 		if c, ok := l.registry.(*Client); ok {
 			// A single append is faster on its own, and the next ones gather while it is in flight.
 			defer c.appending.Add(-1)
-			if c.appending.Add(1) > 1 && c.mayShareAppend(ctx, &request) {
-				stored, err := c.appends.write(ctx, []registry.EventAppend{appendItem(processID, &request, fence)})
-				if err == nil {
-					return stored[0], nil
-				} else if err != errSendAlone {
-					return registry.AppendedEvent{}, err
+			if c.appending.Add(1) > 1 && request.Replay != nil && request.WakeTargetScope == nil && request.Large == nil && c.mayShare(ctx, len(request.Payload)) {
+				item := registry.EventAppend{ProcessID: processID, EventType: request.EventType, Payload: slices.Clone(request.Payload), ReplayKey: request.Replay.Key, Fence: *fence}
+				if stored, err := c.appends.write(ctx, item); err != errSendAlone {
+					return stored, err
 				}
 				if _, _, err := l.mayWrite(); err != nil { // trust may have ended meanwhile
 					return registry.AppendedEvent{}, err
@@ -34,33 +32,24 @@ func (l *Lease) Append(ctx context.Context, request registry.ProcessEventAppendR
 	})
 }
 
-func (c *Client) mayShareAppend(ctx context.Context, request *registry.ProcessEventAppendRequest) bool {
-	return request.Replay != nil && request.WakeTargetScope == nil && request.Large == nil && c.mayShare(ctx, len(request.Payload))
-}
-
-func appendItem(processID string, request *registry.ProcessEventAppendRequest, fence *registry.Fence) registry.EventAppend {
-	return registry.EventAppend{ProcessID: processID, EventType: request.EventType, Payload: slices.Clone(request.Payload), ReplayKey: request.Replay.Key, Fence: *fence}
-}
-
 // sendAppends sends one group. An append that fails for any reason is repeated on its own, which its
 // replay key makes safe, so that errors are retried and reported in one place.
 func (c *Client) sendAppends(group []*sharedAppend) error {
 	ctx, release := groupContext(c.ctx, group)
 	defer release()
-	appends := make([]registry.EventAppend, 0, len(group)*len(group[0].item))
-	for _, write := range group {
-		appends = append(appends, write.item...)
+	appends := make([]registry.EventAppend, len(group))
+	for i, write := range group {
+		appends[i] = write.item
 	}
 	results, err := c.AppendEvents(ctx, appends)
 	switch {
 	case registry.CodeOf(err) == registry.CodeUnsupported:
 		return err
-	case err != nil || len(results) != len(appends):
+	case err != nil || len(results) != len(group):
 		return errSendAlone
 	}
-	for _, write := range group {
-		write.result, results = results[:len(write.item)], results[len(write.item):]
-		if slices.ContainsFunc(write.result, func(event registry.AppendedEvent) bool { return event.Refusal != nil }) {
+	for i, write := range group {
+		if write.result = results[i]; write.result.Refusal != nil {
 			write.err = errSendAlone
 		}
 	}

@@ -38,10 +38,10 @@ type Client struct {
 	options options
 	targets *targets
 	// sessions is nil with WithoutSessions.
-	sessions                *sessionPool
-	watches                 *watchStream
-	ends                    sharedQueue[registry.ProcessEnd, struct{}]
-	appends, workflowWrites sharedQueue[[]registry.EventAppend, []registry.AppendedEvent]
+	sessions *sessionPool
+	watches  *watchStream
+	ends     sharedQueue[registry.ProcessEnd, struct{}]
+	appends  sharedQueue[registry.EventAppend, registry.AppendedEvent]
 
 	registrations sharedQueue[*pb.RegisterProcessRequest, registry.ProcessRecord]
 	// appending and registering count the calls of [Lease.Append] and RegisterProcess in flight.
@@ -204,7 +204,6 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	c := &Client{options: o, targets: targets}
 	c.ends.send, c.ends.limit = c.sendEnds, registry.MaxEnds
 	c.appends.send, c.appends.limit = c.sendAppends, registry.MaxAppends
-	c.workflowWrites.send, c.workflowWrites.limit = c.sendAppends, registry.MaxAppends/workflowWriteLength
 	c.registrations.send, c.registrations.limit = c.sendRegistrations, registry.MaxBatchOperations
 	if !o.noSessions {
 		c.sessions = &sessionPool{open: c.OpenSession}

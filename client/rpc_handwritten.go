@@ -47,9 +47,6 @@ func (c *Client) CheckFence(ctx context.Context, processID string, fencingToken 
 //	…
 //	lease := answers[2].Claim.Acquired
 func (c *Client) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
-	if answers, err := c.shareWorkflowWrite(ctx, operations); err != errSendAlone {
-		return answers, err
-	}
 	request, err := c.batchRequest(operations)
 	if err != nil {
 		return nil, err

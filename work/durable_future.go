@@ -60,7 +60,10 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 		if err != nil {
 			return none, err
 		}
-		return f.awaitIn(ctx, w)
+		if _, err := w.Select(ctx, f.inWorkflow); err != nil {
+			return none, err
+		}
+		return f.value()
 	}
 	ctx = unwatched(ctx)
 	c := f.run.enter(ctx, namedCall)

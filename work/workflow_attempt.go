@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -37,24 +36,9 @@ func (w *Worker) runWorkflow(run *Run) (output registry.ProcessAwaitOutput, err 
 	if err := h.begin(cancel); err != nil {
 		return output, err
 	}
-	var once sync.Once
-	var halted error
-	err = w.throughMiddleware(ctx, run, func(ctx context.Context) error {
-		once.Do(func() {
-			defer context.AfterFunc(ctx, func() { h.Halt(context.Cause(ctx)) })()
-			h.Verifies = jobs.Verifies(ctx)
-			if ctx.Done() != h.ctx.Done() { // middleware may have detached it from the lease
-				defer context.AfterFunc(h.ctx, func() { h.Halt(context.Cause(h.ctx)) })()
-			}
-			h.ending, halted = h.Run(ctx)
-			if halted = handlerError(halted); halted != nil {
-				h.ending = workflow.Ending{}
-			}
-		})
-		return cmp.Or(halted, h.interruption(), h.ending.Err)
-	})
+	err = w.throughMiddleware(ctx, run, h.runEngine)
 	// Middleware can replace only the error of the workflow's own function.
-	switch err = cmp.Or(halted, h.interruption(), err); err {
+	switch err = cmp.Or(h.halted, h.interruption(), err); err {
 	case nil:
 		return h.pass.checkedSuccess(h.ending.Value)
 	case ErrContinueAsNew:
@@ -63,6 +47,29 @@ func (w *Worker) runWorkflow(run *Run) (output registry.ProcessAwaitOutput, err 
 		}
 	}
 	return output, err
+}
+
+// runEngine runs the attempt only once, even if middleware calls it again.
+func (h *workflowHost) runEngine(ctx context.Context) error {
+	h.engine.Lock()
+	defer h.engine.Unlock()
+	if !h.hasRun {
+		h.hasRun = true
+		h.Verifies = jobs.Verifies(ctx)
+		defer h.haltWith(ctx)()
+		if ctx.Done() != h.ctx.Done() { // middleware may have detached it from the lease
+			defer h.haltWith(h.ctx)()
+		}
+		h.ending, h.halted = h.Run(ctx)
+		if h.halted = handlerError(h.halted); h.halted != nil {
+			h.ending = workflow.Ending{}
+		}
+	}
+	return cmp.Or(h.halted, h.interruption(), h.ending.Err)
+}
+
+func (h *workflowHost) haltWith(ctx context.Context) (stop func() bool) {
+	return context.AfterFunc(ctx, func() { h.Halt(context.Cause(ctx)) })
 }
 
 // interruption returns what middleware sees of a workflow that is suspended, canceled or continued as new.
@@ -84,6 +91,7 @@ func (h *workflowHost) begin(cancel context.CancelCauseFunc) error {
 	handler := run.worker.workflows[run.Kind()]
 	h.pass = &pass{run: run, cancel: cancel}
 	h.pass.root = stepRun{pass: h.pass, ctx: h.ctx}
+	h.call = h.newCall()
 	h.pass.submitEnds = make(map[string]submitEnds)
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -92,7 +100,7 @@ func (h *workflowHost) begin(cancel context.CancelCauseFunc) error {
 		return Fail(FailureInvalidStep, errors.New("an at-most-once job cannot run as a workflow: register a plain handler for its kind, or use work.StepOnce"))
 	}
 	var input registry.JSON
-	err := h.newCall().read(h.ctx, 1)
+	err := h.call.read(h.ctx, 1)
 	if err == nil {
 		j.unlocked(func() { input, err = run.inputOf(&run.process) })
 	}

@@ -51,33 +51,37 @@ func rejectIf(w *workflow.Workflow, name string, invalid error) {
 	}
 }
 
-// callFuture returns the future of a call. decode gets its outcome, unless that is a failure.
-func callFuture[T any](run *Run, made *workflow.Call, decode func(c *call, outcome *journal.Entry) (T, error)) *Future[T] {
-	return workflowFuture(run, &made.Future, func() (value T, err error) {
-		switch {
-		case made.Err != nil:
-			return value, made.Err
-		case made.Outcome.Failure():
-			return value, stepErrorOf(made.Outcome)
-		}
-		run.workflow.check(func(c *call) (err error) {
-			c.written, c.writtenValue = made.Outcome, made.Value // it was downloaded between turns
-			value, err = decode(c, made.Outcome)
-			return err
-		})
-		made.Value = nil
-		return value, nil
+// callFuture returns the future of a call.
+func callFuture[T any](run *Run, made *workflow.Call, decode func(*call, *journal.Entry) (T, error)) *Future[T] {
+	return workflowFuture(run, &made.Future, func() (T, error) { return resultOfCall(run, made, decode) })
+}
+
+// resultOfCall is called once, when the call is done. decode gets its outcome, unless that is a failure.
+func resultOfCall[T any](run *Run, made *workflow.Call, decode func(c *call, outcome *journal.Entry) (T, error)) (value T, err error) {
+	switch {
+	case made.Err != nil:
+		return value, made.Err
+	case made.Outcome.Failure():
+		return value, stepErrorOf(made.Outcome)
+	}
+	run.workflow.check(func(c *call) (err error) {
+		c.written, c.writtenValue = made.Outcome, made.Value // it was downloaded between turns
+		value, err = decode(c, made.Outcome)
+		c.written, c.writtenValue = nil, nil
+		return err
 	})
+	made.Value = nil
+	return value, nil
 }
 
 func decodeDelivered[T any](c *call, outcome *journal.Entry) (T, error) {
 	return decodeReceived[T](c, outcome.Path, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: c.writtenValue})
 }
 
-func workflowStepOptions[T any](run *Run, function any, opts []StepOption) stepOptions {
-	o := optionsOf[T](run.workflow.newCall(), opts)
+func workflowStepOptions[T any](run *Run, function any, opts []StepOption) *stepOptions {
+	o := optionsOf[T](run.workflow.call, opts)
 	o.function, o.Jitter = function, true
-	return o
+	return &o
 }
 
 func workflowDo[T any](ctx context.Context, run *Run, name string, fn func(context.Context) (T, error), opts []StepOption) (none T, err error) {
@@ -97,7 +101,8 @@ func workflowDo[T any](ctx context.Context, run *Run, name string, fn func(conte
 		return run.workflow.newStep(execution, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
 	}
 	w.Make(ctx, made)
-	return callFuture(run, made, decodeResult[T]).awaitIn(ctx, w)
+	w.AwaitStep(made)
+	return resultOfCall(run, made, decodeResult[T])
 }
 
 // workflowWait starts a timer or a signal wait.
@@ -118,7 +123,7 @@ func workflowWait[T any](ctx context.Context, run *Run, name string, start *jour
 // acceptor returns the check for the signals of a wait, or for the answers to a question.
 func acceptor[T any](run *Run, made *workflow.Call, answers *answerCheck) func(*journal.Entry) error {
 	return func(offer *journal.Entry) error {
-		err := run.workflow.newCall().decode(offer.Sent(), new(T))
+		err := run.workflow.call.decode(offer.Sent(), new(T))
 		if err == nil && answers != nil {
 			err = run.workflow.locked(func(c *call) error { return answers.check(c, made.Path, offer) })
 		}

@@ -23,13 +23,6 @@ func workflowFuture[T any](run *Run, awaited *workflow.Future, value func() (T, 
 
 func failedFuture[T any](err error) *Future[T] { return &Future[T]{future: future{err: err}} }
 
-func (f *Future[T]) awaitIn(ctx context.Context, w *workflow.Workflow) (none T, err error) {
-	if _, err := w.Select(ctx, f.inWorkflow); err != nil {
-		return none, err
-	}
-	return f.value()
-}
-
 // workflowOf returns the run of the first future that belongs to a workflow, or nil.
 func workflowOf[F Awaitable](futures []F) *Run {
 	for _, f := range futures {

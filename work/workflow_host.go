@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -20,8 +21,14 @@ type workflowHost struct {
 	run *Run
 	ctx context.Context
 	// pass has the state of those shared parts. It orders and suspends nothing.
-	pass   *pass
+	pass *pass
+	// call serves the attempt and its branches, which take turns. Each run of a step has its own.
+	call *call
+	// engine is held while the attempt runs, which sets the next three fields.
+	engine sync.Mutex
+	hasRun bool
 	ending workflow.Ending
+	halted error
 	// seen is the last event that the waits were checked against. Later ones wake a suspended job.
 	seen uint64
 	// textSources has the streams and sources that workflow code has written to, without the text.
@@ -34,21 +41,22 @@ func (h *workflowHost) newCall() *call { return &call{pass: h.pass, step: &h.pas
 func (h *workflowHost) locked(f func(c *call) error) error {
 	h.run.journal.mu.Lock()
 	defer h.run.journal.mu.Unlock()
-	return f(h.newCall())
+	return f(h.call)
 }
 
 // blocking is like locked, for a request that may have to wait for room or for the value store. The
 // attempt then lends its slot, or yields unless it has work that the journal lacks.
 func (h *workflowHost) blocking(holdsWork bool, f func(c *call) error) error {
-	return h.locked(func(c *call) error {
-		c.step.calls++
-		defer func() { c.step.calls-- }()
-		if holdsWork || h.HoldsWork() {
-			c.pin()
-			defer c.unpin()
-		}
-		return f(c)
-	})
+	h.run.journal.mu.Lock()
+	defer h.run.journal.mu.Unlock()
+	c := h.call
+	c.step.calls++
+	defer func() { c.step.calls-- }()
+	if holdsWork || h.HoldsWork() {
+		c.pin()
+		defer c.unpin()
+	}
+	return f(c)
 }
 
 func (h *workflowHost) Write(writes []journal.Write) error {
@@ -64,7 +72,7 @@ func (h *workflowHost) Write(writes []journal.Write) error {
 			}
 		}
 		for len(writes) > 0 {
-			written, err := h.run.appendSome(h.run.lease.Context(), writes)
+			written, err := h.appendSome(writes)
 			if err != nil {
 				return h.writeError(c, writes, err)
 			}
@@ -80,6 +88,15 @@ func (h *workflowHost) Write(writes []journal.Write) error {
 		}
 		return nil
 	})
+}
+
+// appendSome avoids a batch for a single entry, which can then share a call with those of other jobs.
+func (h *workflowHost) appendSome(writes []journal.Write) (written int, err error) {
+	ctx := h.run.lease.Context()
+	if len(writes) == 1 && writes[0].Child == nil {
+		return 1, h.run.append(ctx, writes[0].Entry)
+	}
+	return h.run.appendSome(ctx, writes)
 }
 
 func (h *workflowHost) writeError(c *call, writes []journal.Write, err error) error {

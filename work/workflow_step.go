@@ -16,16 +16,13 @@ type workflowStep struct {
 	host      *workflowHost
 	execution *workflow.Execution
 	fn        func(context.Context) (any, error)
-	options   stepOptions
+	options   *stepOptions
 	// The journal's lock guards the rest.
 	meter meter
 	pause *journal.KeyPause
 }
 
-func (h *workflowHost) newStep(execution *workflow.Execution, fn func(context.Context) (any, error), o stepOptions) workflow.StepRun {
-	if o.Database != nil {
-		o.Database = supervisedDatabase{o.Database, execution}
-	}
+func (h *workflowHost) newStep(execution *workflow.Execution, fn func(context.Context) (any, error), o *stepOptions) workflow.StepRun {
 	return &workflowStep{host: h, execution: execution, fn: fn, options: o, meter: meter{PermitRequest: o.permit}}
 }
 
@@ -40,7 +37,8 @@ func (s *workflowStep) Run(ctx context.Context) (entry *journal.Entry) {
 			s.host.Halt(err)
 		}
 	}()
-	err = s.host.locked(func(c *call) (err error) {
+	err = s.host.locked(func(*call) (err error) {
+		c := s.host.newCall()
 		defer c.over.Store(true)
 		entry, err = c.observeStep(ctx, s.execution.Path.String(), func() (*journal.Entry, error) { return s.runOnce(ctx, c) })
 		return err
@@ -50,9 +48,10 @@ func (s *workflowStep) Run(ctx context.Context) (entry *journal.Entry) {
 
 // runOnce returns a *StepError if ctx has cut the run off. Any other error ends the attempt.
 func (s *workflowStep) runOnce(ctx context.Context, c *call) (entry *journal.Entry, err error) {
-	path, fn, o := s.execution.Path, s.fn, s.options
+	path, fn, o := s.execution.Path, s.fn, *s.options
 	step := &stepRun{path: path, source: string(path), meter: &s.meter, keySuffix: c.replay.KeySuffix(&c.run.process, path)}
 	if o.Database != nil {
+		o.Database = supervisedDatabase{o.Database, s.execution}
 		step.transactional, fn = true, c.inTransaction(step, fn, o)
 	}
 	value, timedOut, returned := c.callFunction(ctx, step, fn, o.timeout)

@@ -65,7 +65,7 @@ func newRecording(h *journal.History) *recording {
 		if entry.Path != "" && !journal.IsNote(&h.Events[entry.Sequence-1]) {
 			r.calls = append(r.calls, entry)
 		}
-		r.hasTurns = r.hasTurns || entry.Kind == journal.KindTurns
+		r.hasTurns = r.hasTurns || entry.EndsWrite()
 		if entry.Kind == journal.KindInterrupted {
 			r.optional[entry.Path] = true
 		}

@@ -42,12 +42,15 @@ func causesOf(output *registry.ProcessAwaitOutput) (recorded causesForm) {
 }
 
 func (v verdict) discards(event *plannedEvent) bool {
-	if event == nil || !event.Entry.Failure() && !event.Entry.unnamedInput() {
+	if event == nil || !event.Entry.Withdrawable() {
 		return false
 	}
 	_, found := slices.BinarySearch(v.Discard, event.Sequence)
 	return found
 }
+
+// Withdrawable reports whether the verdict of a workflow can discard the entry.
+func (e *Entry) Withdrawable() bool { return e.Failure() || e.unnamedInput() }
 
 // unnamedInput reports whether the entry is an input of a workflow that is identified by a turn.
 func (e *Entry) unnamedInput() bool {
@@ -235,7 +238,7 @@ func (p workflowPlan) discardCalls(name string) {
 // calls in the last turn.
 func (p workflowPlan) discardLastCalls() {
 	for i, event := range slices.Backward(p.events) {
-		if event.Entry.Kind != KindTurns || event.discarded {
+		if !event.Entry.EndsWrite() || event.discarded {
 			continue
 		}
 		if len(event.Entry.Inputs) > 0 {

@@ -89,7 +89,7 @@ func (j *Journal) Add(e *Entry) {
 		j.traced = append(j.traced, e)
 	}
 	switch {
-	case e.Kind == KindTurns:
+	case e.EndsWrite():
 		j.turns[writeID{e.FencingToken, e.Write}] = e
 	case e.Kind == KindSpawn:
 		j.children++

@@ -18,6 +18,9 @@ const (
 // writeID identifies a write of a workflow.
 type writeID struct{ fencingToken, write uint64 }
 
+// EndsWrite reports whether the entry is a [KindTurns] entry, or a result that serves as one. Spec 17.11.
+func (e *Entry) EndsWrite() bool { return e.Kind == KindTurns || e.Kind == KindResult && e.Write > 0 }
+
 // Turns returns the entry that has ended a write of an attempt, or nil.
 func (j *Journal) Turns(fencingToken, write uint64) *Entry {
 	return j.turns[writeID{fencingToken, write}]
@@ -36,7 +39,7 @@ func IsTurnsKey(key string) bool { return strings.HasPrefix(key, keyTurns) }
 
 // WorkflowFields is the part of an entry that only workflows have. Spec 17.
 type WorkflowFields struct {
-	// Write numbers the [KindTurns] entries of an attempt. Only those have the next four fields.
+	// Write numbers the entries that end the writes of an attempt. Only those have the next four fields.
 	Write uint64 `json:"write,omitempty"`
 	// Inputs are the paths of the outcomes that the write delivers, in their order.
 	Inputs []Path `json:"inputs,omitempty"`

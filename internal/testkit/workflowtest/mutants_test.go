@@ -33,7 +33,7 @@ type mutant struct {
 var mutants = []mutant{
 	{
 		name: "an input is delivered before it is stored", problem: "a replay saw something else",
-		file: "writes.go", anchor: "a.host.Write(append(records,",
+		file: "writes.go", anchor: "if err := a.host.Write(records)",
 		code: `if len(inputs) == 1 && len(records) == 1 && records[0].Entry.Kind == journal.KindResult {
 			w.apply(new(journal.Entry))
 			w.turn++
@@ -41,7 +41,7 @@ var mutants = []mutant{
 			w.takeTurn(w.deliveryOf(records[0].Entry))
 			a.written++
 			a.writes = append(a.writes, turns)
-			return a.host.Write(append(records, journal.Write{Entry: turns, Atomic: true}))
+			return a.host.Write(records)
 		}`,
 	},
 	{
@@ -96,6 +96,10 @@ var mutants = []mutant{
 	{
 		name: "a suspension leaves its branches", problem: "a goroutine was left",
 		file: "branches.go", anchor: "w.cancelRoot(errEnded)", code: "return",
+	},
+	{
+		name: "a result lists itself after a failure", problem: "an attempt failed: [replay_diverged",
+		file: "writes.go", anchor: "if len(records) != 1", code: "a.live.hasWithdrawable = false",
 	},
 	{
 		name: "a continue ignores the calls in its way", problem: "an attempt failed: [replay_diverged",

@@ -4,7 +4,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
-// agenda sorts the open calls by what they need. It is valid until the next input.
+// agenda sorts the open calls by what they need. It is valid until the next input or agenda.
 type agenda struct {
 	// pending is the oldest outcome that is stored and awaited, or nil.
 	pending                      *journal.Entry
@@ -21,7 +21,8 @@ type agenda struct {
 
 func (a *Attempt) newAgenda() *agenda {
 	w := a.live
-	plan := &agenda{busy: len(a.unwinding) > 0}
+	plan := &a.agenda
+	*plan = agenda{busy: len(a.unwinding) > 0}
 	plan.timeout, plan.untilMs = w.nextTimeout()
 	for _, c := range w.openCalls() {
 		if stored := w.storedOutcome(c); stored != nil && c.Kind == journal.KindResult {

@@ -30,6 +30,7 @@ type Attempt struct {
 	// progressed means that the attempt has stored an entry of a call, or an input.
 	progressed bool
 	steps
+	agenda   agenda
 	backoffs jobs.Backoffs
 	// checkAtMs is when the waits have to be checked again, or 0 for at once.
 	checkAtMs uint64

@@ -32,6 +32,9 @@ type watch struct {
 
 // add calls listener in the turn that cancels ctx, unless remove is called first.
 func (ws *watches) add(ctx context.Context, listener func()) (remove func()) {
+	if ctx.Done() == nil {
+		return func() {}
+	}
 	shared := ws.byDone[ctx.Done()]
 	if shared == nil {
 		shared = &watch{ctx: ctx}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -117,4 +118,18 @@ func benchmarkReplay(b *testing.B, steps int, handler string, opts ...work.Worke
 	for b.Loop() {
 		awaitSuspension(jobs.EndWait(b.Context(), r, "job"))
 	}
+}
+
+func TestEventsOfSequentialSteps(t *testing.T) {
+	inBubble(t, "one_each", func(x *fixture) {
+		x.start(sequence(step("a", works), step("b", works), step("c", works)))
+		x.completes("")
+		x.equal("the number of turns entries", len(x.entries(journal.KindTurns)), "0")
+	})
+	// A continue from work.end makes the later results pending, by discarding their turns entries.
+	inBubble(t, "two_each_from_a_failure", func(x *fixture) {
+		x.start(sequence(step("a", works), orElse(step("b", down), step("c", works))))
+		x.awaitEnd()
+		x.equal("the number of turns entries", len(x.entries(journal.KindTurns)), "2")
+	})
 }

@@ -87,6 +87,13 @@ func (w *Workflow) Select(ctx context.Context, futures ...*Future) (int, error) 
 	return first, nil
 }
 
+// AwaitStep needs no context, since a step is given up with that of its call.
+func (w *Workflow) AwaitStep(c *Call) {
+	if !c.Done() {
+		w.awaitAny(context.Background(), []*Future{&c.Future})
+	}
+}
+
 func (w *Workflow) awaitAny(ctx context.Context, futures []*Future) {
 	waiting := &waiter{branch: w.current, futures: futures}
 	waiting.element = w.waiters.PushBack(waiting)

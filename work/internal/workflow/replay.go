@@ -22,6 +22,8 @@ type replay struct {
 	delivered []journal.Path
 	// withdrawn has the empty turns whose calls no continue has resumed yet.
 	withdrawn []uint64
+	// hasWithdrawable means that a continue could withdraw one of the inputs so far.
+	hasWithdrawable bool
 	// recordedTurns counts the turns that a write describes.
 	recordedTurns uint64
 	// mismatch is the first difference from the journal.
@@ -67,6 +69,7 @@ func (r *replay) apply(write *journal.Entry) {
 		r.turn++
 		r.nowMs.Store(max(r.NowMs(), write.AtMs))
 		outcome := r.journal.Outcome(path)
+		r.hasWithdrawable = r.hasWithdrawable || outcome != nil && outcome.Withdrawable()
 		if outcome == nil || outcome.Sequence > write.Sequence || r.without[path] {
 			r.withdraw(path)
 		} else if deliver := r.deliveryOf(outcome); deliver != nil {

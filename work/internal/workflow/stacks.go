@@ -14,9 +14,14 @@ import (
 //
 //go:noinline
 func runBranch(b *branch, main func()) {
-	main()
+	callMain(main)
 	runtime.KeepAlive(b) // so that a stack trace shows the argument
 }
+
+// callMain leaves runBranch with one return address, even if the compiler specializes this call.
+//
+//go:noinline
+func callMain(main func()) { main() }
 
 // InBranch reports whether the caller is workflow code, and neither a step nor a native goroutine.
 func InBranch() bool {
@@ -24,18 +29,34 @@ func InBranch() bool {
 	return inBranch
 }
 
+// These are the return addresses in runBranch, and where a panic calls deferred functions. Every call
+// looks for them, and comparing addresses is much faster than finding the function of each frame.
+var (
+	branchAddress = returnAddress(2, func(fn func()) { runBranch(nil, fn) })
+	panicAddress  = returnAddress(1, func(fn func()) {
+		defer fn()
+		panic("to be recovered")
+	})
+)
+
+// returnAddress returns that of the frame which lies depth calls above fn.
+func returnAddress(depth int, caller func(fn func())) uintptr {
+	var address [1]uintptr
+	caller(func() {
+		runtime.Callers(1+depth, address[:])
+		_ = recover()
+	})
+	return address[0]
+}
+
 // inspectStack also reports whether a panic has led to the caller, as part of a deferred function.
 func inspectStack() (inBranch, panicking bool) {
-	entry := reflect.ValueOf(runBranch).Pointer()
 	var callers [32]uintptr
 	for skip, n := 0, len(callers); n == len(callers); skip += n {
 		n = runtime.Callers(skip, callers[:])
-		for _, pc := range callers[:n] {
-			f := runtime.FuncForPC(pc - 1)
-			if f != nil && f.Entry() == entry {
-				return true, panicking
-			}
-			panicking = panicking || f.Name() == "runtime.gopanic"
+		panicking = panicking || slices.Contains(callers[:n], panicAddress)
+		if slices.Contains(callers[:n], branchAddress) {
+			return true, panicking
 		}
 	}
 	return false, false

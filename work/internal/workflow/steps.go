@@ -206,7 +206,7 @@ func (a *Attempt) recordInterruption(run *Execution) {
 
 var errAttemptEnded = errors.New("the attempt has ended")
 
-// windDown waits for the functions of an attempt that has ended, and stores their outcomes as pending.
+// windDown waits for the functions of an attempt that has ended, and stores their outcomes.
 func (a *Attempt) windDown() {
 	w := a.live
 	runs := a.unwinding

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // write stores the queued records and then these, and delivers the inputs. Spec 17.3.
@@ -27,18 +28,33 @@ func (a *Attempt) write(records []journal.Write, inputs []journal.Path) error {
 	if len(inputs) == 0 && w.recordedTurns > w.turn {
 		return a.host.Write(records)
 	}
-	turns := &journal.Entry{Kind: journal.KindTurns, FencingToken: a.Lease.FencingToken}
-	turns.WorkflowFields = journal.WorkflowFields{Write: a.written + 1, Inputs: inputs, Calls: w.describeCalls()}
+	if !a.listsItself(records, inputs) {
+		records = append(records, journal.Write{Entry: &journal.Entry{Kind: journal.KindTurns}, Atomic: true})
+	}
+	turns := records[len(records)-1].Entry
+	turns.FencingToken, turns.Write = a.Lease.FencingToken, a.written+1
+	turns.Inputs, turns.Calls = inputs, w.describeCalls()
 	if len(a.writes) == 0 {
 		turns.StartedMs = a.startedMs
 	}
-	if err := a.host.Write(append(records, journal.Write{Entry: turns, Atomic: true})); err != nil {
+	if err := a.host.Write(records); err != nil {
 		return err
 	}
 	a.written++
 	a.writes = append(a.writes, turns)
 	w.apply(turns)
 	return a.halted()
+}
+
+// listsItself reports whether a write has only the result of a step, which can then serve as its turns
+// entry. Such a result can never become pending, so no continue may be able to withdraw an earlier input.
+func (a *Attempt) listsItself(records []journal.Write, inputs []journal.Path) bool {
+	if len(records) != 1 || len(inputs) != 1 || a.live.hasWithdrawable {
+		return false
+	}
+	entry := records[0].Entry
+	hasRoom := len(entry.Value) <= registry.MaxJSONBytes/2
+	return entry.Kind == journal.KindResult && entry.Path == inputs[0] && hasRoom
 }
 
 // flush stores the queued records, if there are any.
