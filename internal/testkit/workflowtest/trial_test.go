@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -208,7 +209,7 @@ func (r *trial) startingPoints() (points []string) {
 	}
 	var ended []string
 	for _, event := range r.lastEvents() {
-		if event.Type == Called && r.journal().Outcome(journal.Path(event.Path)) != nil {
+		if event.Type == Called && r.journal().Outcome(journal.Path(event.Path)) != nil && !r.changesKeptChild(event.Path) {
 			ended = append(ended, event.Path)
 		}
 	}
@@ -216,4 +217,16 @@ func (r *trial) startingPoints() (points []string) {
 		points = append(points, ended[r.draw("repair", len(ended))])
 	}
 	return points
+}
+
+// changesKeptChild reports whether a cut at a call would keep a child that, since an earlier continue, is
+// spawned only after that call. Shared variables can then change the child's input, which diverges. Spec 17.8.
+func (r *trial) changesKeptChild(call string) bool {
+	j, ended := r.journal(), false
+	cut := j.Outcome(journal.Path(call)).Sequence
+	return r.program.Shares && slices.ContainsFunc(r.lastEvents(), func(event Event) bool {
+		ended = ended || event.Path == call && (event.Type == Received || event.Type == Failed)
+		spawn := j.Start(journal.Path(event.Path))
+		return ended && event.Type == Called && event.Kind == "child" && spawn != nil && spawn.Sequence < cut
+	})
 }

@@ -168,3 +168,24 @@ func TestRepair_AfterCancellation(t *testing.T) {
 		x.hasRun("release release ship")
 	})
 }
+
+// The first continue moves the spawn behind "late", and the second cuts between the two. Spec 17.8.
+func TestRepair_KeptChildWithAnotherInput(t *testing.T) {
+	inBubble(t, "diverges", func(x *fixture) {
+		x.start(func(ctx context.Context, f *flow) error {
+			late := sequence(sleep("pause", time.Minute), step("late", down))
+			_, err := work.All(ctx, f.branch(ctx, step("early", down)), f.branch(ctx, late))
+			report := work.Spawn[string](ctx, f.run, "report", "child", map[bool]string{true: "works", false: "works-anyway"}[err == nil])
+			return cmp.Or(err, receive("done")(ctx, f), f.take(ctx, report))
+		})
+		x.awaitStep("late")
+		x.awaitSuspension()
+		x.signal("done", "")
+		x.fails("early")
+		x.must(x.continueJob(registry.Continuation{}))
+		x.fails("late")
+		x.repaired.Store(true)
+		x.must(x.continueJob(registry.Continuation{From: "late"}))
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "child 'report' was recorded with another input")
+	})
+}
