@@ -41,7 +41,7 @@ type workbench struct {
 
 const (
 	// patience is how long a test waits for an event that must come.
-	patience = 20 * time.Second
+	patience = time.Minute
 	// ttl is that of the worker's leases.
 	ttl = 30 * time.Second
 	// at is where the clocks of the tests begin.

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -20,12 +22,9 @@ import (
 // reaches a follower, which hands every call on, and over HTTP.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	start := func(t *testing.T) *nodetest.Cluster {
-		t.Parallel()
-		return nodetest.Start(t, 3, withHTTP)
-	}
 	t.Run("through the leader", func(t *testing.T) {
-		c := start(t)
+		t.Parallel()
+		c := nodetest.Start(t, 3, withHTTP)
 		r := dial(t, c.Addrs())
 		var others []registry.Registry
 		for _, addr := range c.Addrs() {
@@ -47,7 +46,8 @@ func TestConformance(t *testing.T) {
 	})
 	t.Run("through a follower", func(t *testing.T) {
 		slowtest.Mark(t)
-		c := start(t)
+		t.Parallel()
+		c := nodetest.Start(t, 3, withLastingLeader)
 		follower := c.Peers[(c.AwaitLeader()+1)%len(c.Peers)]
 		r := dialOnly(t, follower.Addr)
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
@@ -63,12 +63,23 @@ func TestConformance(t *testing.T) {
 	})
 	t.Run("over HTTP", func(t *testing.T) {
 		slowtest.Mark(t)
-		c := start(t)
+		t.Parallel()
+		c := nodetest.Start(t, 3, withLastingLeader)
 		follower := c.Nodes[(c.AwaitLeader()+1)%len(c.Peers)]
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: httpRegistry{url: "http://" + follower.HTTPAddr()}, Tier: registry.TierDurable, Costly: true}
 		})
 	})
+}
+
+// withLastingLeader is for tests that an election would fail. Under the race detector, a busy machine
+// can stall the nodes for over a second.
+func withLastingLeader(config *node.Config) {
+	const timeout = 5 * time.Second
+	withHTTP(config)
+	config.Timing.Heartbeat = timeout
+	config.Timing.Election = timeout
+	config.Timing.LeaderLease = timeout
 }
 
 func dial(t *testing.T, addrs []string, options ...client.Option) *client.Client {
