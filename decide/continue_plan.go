@@ -484,14 +484,14 @@ func unsafeText(u *journal.Unsafe) string {
 
 // obstacleText is unsafeText for a workflow.
 func obstacleText(u *journal.Unsafe) string {
-	problem := fmt.Sprintf("would not replay %q in the same way without the failure or cancellation that ended it", rules.CutText(u.Obstacle, 200))
+	problem := fmt.Sprintf("may have called %q in response to an error or cancellation, so a plain continue is unsafe", rules.CutText(u.Obstacle, 200))
 	if u.Obstacle == "" {
 		problem = fmt.Sprintf("has more than %d failures and interruptions to withdraw", journal.MaxWithdrawn)
 	}
 	text := problem + ". If the workflow has undone its work, use restart, because --from keeps the undone results. " +
-		"Otherwise use --from " + journal.FromEnd + " to reuse every result"
-	if u.Failure != "" {
-		text += ", or --from " + rules.ShellWord(u.Failure) + " to run everything after that point again"
+		"Otherwise use --from " + journal.FromEnd
+	if u.Failure == "" {
+		return text + " to keep every result and handled failure, or --from with the first step that must run again, move or be dropped"
 	}
-	return text
+	return text + " to reuse every result, or --from " + rules.ShellWord(u.Failure) + " to run everything after that point again"
 }

@@ -61,7 +61,7 @@ func TestRunView_Workflow(t *testing.T) {
 	}
 	b.picture()
 	b.click("Continue")
-	b.see(`would not replay "release"`, "use restart", "--from work.cancel/5")
+	b.see(`may have called "release"`, "use restart", "--from work.cancel/5")
 
 	b.open("process?id=trip-1")
 	b.outlined("trip-1 .flight .sleep .timeout .car/deadline .hotel .continue .cancellation")

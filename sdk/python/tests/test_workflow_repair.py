@@ -90,6 +90,26 @@ def test_continue_twice_keeps_results_keys_and_handled_failures(app, kind, start
     assert "work.turns" in job_cli("history", job.id, "--output", "json")
 
 
+def test_from_end_keeps_a_handled_failure_after_an_own_error(app, kind, start, service):
+    @app.workflow(kind)
+    async def order(run, _):
+        try:
+            await service.step(run, "card")
+        except StepError:
+            await service.step(run, "invoice")
+        if service.down:
+            raise PermanentError("too_cheap", "a bug")
+
+    service.down = {"card"}
+    job = start(order)
+    failure(app, job)
+    service.down = set()
+    with pytest.raises(ClusterError, match="invoice"):
+        app.sync.continue_job(job)
+    continued(app, job, from_step="work.end")
+    assert service.runs == {"card": 1, "invoice": 1}
+
+
 @pytest.fixture
 def refunded(app, kind, start, service):
     """A workflow that has reacted to its failure with another step."""

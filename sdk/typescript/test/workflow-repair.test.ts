@@ -46,6 +46,19 @@ test("repeated continues keep results, keys and handled failures", async () => {
   assert.match(history, /work\.timeout\/coupon/);
 });
 
+test("work.end keeps a handled failure after the workflow's own error", async () => {
+  service.down = ["card"];
+  const id = await h.start(async (run) => {
+    const paidBy = await service.step(run, "card").catch(() => service.step(run, "invoice"));
+    if (service.down.length > 0) decline();
+    return paidBy;
+  });
+  await h.failure(id);
+  await assert.rejects(app.continueJob(id), /"invoice"/);
+  assert.equal(await continued(id, { fromStep: "work.end" }), "invoice");
+  assert.deepEqual(service.repeated, []);
+});
+
 /** Returns a workflow that has reacted to its failure with another step. */
 async function refunded(): Promise<string> {
   service.down = ["ship"];

@@ -50,12 +50,14 @@ func (a *Attempt) verdict(ctx context.Context) *Verdict {
 		}
 	}
 	verdict := a.tryWithout(ctx, slices.Concat(escaped, failures))
-	if len(escaped) == 0 {
-		verdict.Obstacle = cmp.Or(verdict.Obstacle, a.lastUndo())
-	} else if verdict.Obstacle != "" {
+	reaction := verdict.Obstacle
+	if reaction != "" {
 		// The workflow cannot have handled a failure that it never got.
 		unseen := slices.DeleteFunc(failures, func(path journal.Path) bool { return delivered[path] })
 		verdict = a.tryWithout(ctx, slices.Concat(escaped, unseen))
+	}
+	if len(escaped) == 0 { // only the operator can tell a fallback from a compensation
+		verdict.Obstacle = cmp.Or(reaction, a.lastUndo())
 	}
 	return verdict
 }

@@ -67,6 +67,18 @@ func TestRepair_AfterRefund(t *testing.T) {
 	})
 }
 
+func TestRepair_OwnErrorAfterFallback(t *testing.T) {
+	inBubble(t, "from_end_keeps_handled_failure", func(x *fixture) {
+		x.start(sequence(orElse(step("card", down), step("invoice", works)), bug(work.Fail("too_cheap", nil))))
+		x.fails("too_cheap")
+		x.repaired.Store(true)
+		x.contains(x.continueJob(registry.Continuation{}), `"invoice"`, "work.end to keep every result and handled failure")
+		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
+		x.equal("the state", x.awaitEnd().State, "completed")
+		x.hasRun("card invoice")
+	})
+}
+
 func TestRepair_Waits(t *testing.T) {
 	inBubble(t, "from_end_reuses_outcomes", func(x *fixture) {
 		x.start(finally(step("ship", down), sequence(step("audit", works), receive("note"), ask("ok"))))

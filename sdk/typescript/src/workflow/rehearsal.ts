@@ -14,12 +14,14 @@ export async function verdictOn(host: Host, original: Replay): Promise<wire.Work
   const escaped = [...thrown.filter((path) => delivered.has(path)), ...cancellations];
   const failures = host.journal.calls.filter((entry) => isRepeatableFailure(workflow, entry)).map(({ path }) => path);
   let verdict = await tryWithout(new Set([...escaped, ...failures]), host, original);
-  if (verdict.obstacle && escaped.length > 0) {
+  const reaction = verdict.obstacle;
+  if (reaction) {
     // The workflow cannot have handled a failure that it never got.
     const unseen = failures.filter((path) => !delivered.has(path));
     verdict = await tryWithout(new Set([...escaped, ...unseen]), host, original);
   }
-  if (escaped.length === 0) verdict.obstacle ??= lastUndo(workflow);
+  // Only the operator can tell a fallback from a compensation.
+  if (escaped.length === 0) verdict.obstacle = reaction ?? lastUndo(workflow);
   return { ...verdict, canceled: workflow.cancelReason !== undefined };
 }
 

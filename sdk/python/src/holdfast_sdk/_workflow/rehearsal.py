@@ -21,12 +21,13 @@ async def verdict_on(original: Replay, rehearse: Rehearse) -> Message:
     escaped = _escaped(original)
     failures = _failures(original.workflow)
     verdict = await _try_without(escaped | failures, original, rehearse)
-    if verdict["obstacle"] and escaped:
+    reaction = verdict["obstacle"]
+    if reaction:
         # The workflow cannot have handled a failure that it never got.
         unseen = failures - original.delivered.keys()
         verdict = await _try_without(escaped | unseen, original, rehearse)
-    if not escaped:
-        verdict["obstacle"] = verdict["obstacle"] or _first_undo(original.workflow)
+    if not escaped:  # only the operator can tell a fallback from a compensation
+        verdict["obstacle"] = reaction or _first_undo(original.workflow)
     return verdict | {"canceled": original.workflow.cancel_reason is not None}
 
 
