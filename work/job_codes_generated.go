@@ -47,8 +47,8 @@ const (
 	// value no longer decodes or a name belongs to another kind of call.
 	FailureStepChanged = "step_changed"
 	// FailureReplayDiverged means that the replay of a strict job did not make a recorded call, gave
-	// an agent another prompt, or had no time to wait for a native timer, or that a workflow made
-	// other calls or passed other arguments than its journal has.
+	// an agent a different prompt, or had no time to wait for a native timer; or the calls or
+	// arguments of a workflow differed from those in its journal.
 	FailureReplayDiverged = "replay_diverged"
 	// FailureNotDeterministic means that the code of a workflow did I/O, started a thread or native
 	// timer, was woken from outside, or can never be woken.

@@ -116,7 +116,7 @@ var groups = []group{{
 		remedy: "The attempt is retried, so roll back, or [keep the old code for these jobs](../guides/deploying-new-code.md). After a restore, see [SQL steps that fail](../operations/backup-and-restore.md#sql-steps-that-fail-with-step_changed)",
 	}, {
 		name:   "replay_diverged",
-		cause:  "the replay of a strict job did not make a recorded call, gave an agent another prompt, or had no time to wait for a native timer, or that a workflow made other calls or passed other arguments than its journal has",
+		cause:  "the replay of a strict job did not make a recorded call, gave an agent a different prompt, or had no time to wait for a native timer; or the calls or arguments of a workflow differed from those in its journal",
 		remedy: "[Roll back, or make the job lenient](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded, because it is lenient, or passed other arguments under another version",
 	}, {
 		name:   "not_deterministic",
