@@ -53,7 +53,7 @@ type ProcessChange struct {
 	ProcessID string     `json:"process_id"`
 	Life      uint64     `json:"life"`
 	Kind      ChangeKind `json:"kind"`
-	// Sequence is the sequence number of the appended event, or 0.
+	// Sequence is the sequence number of the appended event or the acknowledged wake, or 0.
 	Sequence uint64 `json:"sequence,omitempty"`
 }
 

@@ -82,7 +82,8 @@ type AdminClient interface {
 	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
 	// PermissionDenied, Overloaded, Unsupported, OutcomeUnknown.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
-	// RevokeToken revokes a token and all tokens created with it. An unknown ID is not an error.
+	// RevokeToken revokes a token and the session tokens created with it. An unknown ID is not an
+	// error.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
@@ -301,7 +302,8 @@ type AdminServer interface {
 	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
 	// PermissionDenied, Overloaded, Unsupported, OutcomeUnknown.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
-	// RevokeToken revokes a token and all tokens created with it. An unknown ID is not an error.
+	// RevokeToken revokes a token and the session tokens created with it. An unknown ID is not an
+	// error.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)

@@ -630,7 +630,7 @@ type ProcessChange struct {
 	// The generation of the process that changed.
 	Life uint64     `protobuf:"varint,3,opt,name=life,proto3" json:"life,omitempty"`
 	Kind ChangeKind `protobuf:"varint,4,opt,name=kind,proto3,enum=holdfast.v1.ChangeKind" json:"kind,omitempty"`
-	// The sequence number of the new event, or 0 if there is none.
+	// The sequence number of the new event or the acknowledged wake, or 0 if there is none.
 	Sequence      uint64 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
