@@ -488,10 +488,10 @@ func obstacleText(u *journal.Unsafe) string {
 	if u.Obstacle == "" {
 		problem = fmt.Sprintf("has more than %d failures and interruptions to withdraw", journal.MaxWithdrawn)
 	}
-	text := problem + ". If the workflow has undone its work, use restart, because --from keeps the undone results. " +
-		"Otherwise use --from " + journal.FromEnd
+	text := problem + ". If the workflow has undone its work, as with a refund, use restart. Otherwise use --from " + journal.FromEnd
+	const repeats = " to repeat that call and all later ones, with new idempotency keys"
 	if u.Failure == "" {
-		return text + " to keep every result and handled failure, or --from with the first step that must run again, move or be dropped"
+		return text + " to keep every result and handled failure, or --from with a call" + repeats
 	}
-	return text + " to reuse every result, or --from " + rules.ShellWord(u.Failure) + " to run everything after that point again"
+	return text + fmt.Sprintf(" to try again at %q and keep every result, or --from %s", u.Failure, rules.ShellWord(u.Failure)) + repeats
 }

@@ -90,15 +90,21 @@ def test_continue_twice_keeps_results_keys_and_handled_failures(app, kind, start
     assert "work.turns" in job_cli("history", job.id, "--output", "json")
 
 
-def test_from_end_keeps_a_handled_failure_after_an_own_error(app, kind, start, service):
+@pytest.mark.parametrize("in_except", [False, True])
+def test_from_end_keeps_a_handled_failure_after_an_own_error(app, kind, start, service, in_except):
+    def check_price():
+        if service.down:
+            raise PermanentError("too_cheap", "a bug")
+
     @app.workflow(kind)
     async def order(run, _):
         try:
             await service.step(run, "card")
         except StepError:
             await service.step(run, "invoice")
-        if service.down:
-            raise PermanentError("too_cheap", "a bug")
+            if in_except:
+                check_price()
+        check_price()
 
     service.down = {"card"}
     job = start(order)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 
-from .._errors import StepError, causes_of, is_final, members_of
+from .._errors import PermanentError, StepError, causes_of, is_final, members_of
 from .tasks import TimedOut
 
 _SIBLINGS = "_holdfast_siblings"
@@ -37,5 +37,7 @@ def inputs_of(error: BaseException | None) -> Iterator[str]:
             yield from link._causes
         elif isinstance(link, asyncio.CancelledError):
             yield from (each.path for each in link.args if isinstance(each, TimedOut))
+        elif isinstance(link, PermanentError):  # it may follow a fallback in the same except clause
+            pending.append(link.__cause__)
         else:
             pending += members_of(link) or [link.__cause__ or link.__context__]

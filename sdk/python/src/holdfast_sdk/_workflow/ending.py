@@ -49,7 +49,9 @@ class Ending:
 
     def _checked(self, error: BaseException | None) -> Message:
         """Only an error that no input explains can be the fault of new code."""
-        if error is None or self._workflow.continues_as_new or any(inputs_of(error)):
+        if error is None or self._workflow.continues_as_new:
+            return RELEASE
+        if any(inputs_of(error)) or any(inputs_of(error.__context__)):
             return RELEASE
         return {"failure": self._failure(error)} if isinstance(error, Exception) else RELEASE
 
