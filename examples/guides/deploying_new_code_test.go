@@ -22,7 +22,7 @@ func TestDeployingNewCode(t *testing.T) {
 	}
 	registerHandlers := func(w *work.Worker) {
 		// region order
-		work.HandleWith(w, "order", func(ctx context.Context, run *work.Run, item string) (string, error) {
+		work.HandleWorkflow(w, "order", func(ctx context.Context, run *work.Run, item string) (string, error) {
 			if run.HandlerVersion() >= 2 {
 				if _, err := work.Do(ctx, run, "check fraud", checkFraud); err != nil {
 					return "", err
@@ -32,7 +32,7 @@ func TestDeployingNewCode(t *testing.T) {
 				return "", err
 			}
 			return work.OnSignal[string](ctx, run, "shipped").Await(ctx)
-		}, work.HandlerVersion(2), work.Checkable())
+		}, work.HandlerVersion(2))
 		// endregion
 	}
 

@@ -21,7 +21,7 @@ async def charge(item: str) -> str:
 
 
 # region order
-@app.job("order", version=2, checkable=True)
+@app.workflow("order", version=2)
 async def order(run: Run, item: str) -> str:
     if run.handler_version >= 2:
         await run.step("check fraud", check_fraud, item)
@@ -32,7 +32,7 @@ async def order(run: Run, item: str) -> str:
 
 @pytest.fixture(autouse=True)
 def _beside_testdata(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(Path(__file__).parents[1])
+    monkeypatch.chdir(Path(__file__).parent)
 
 
 # region replay

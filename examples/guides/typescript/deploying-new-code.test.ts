@@ -7,7 +7,7 @@ import { work } from "./support.js";
 import { suspended } from "./waiting.js";
 
 // This file runs in sdk/typescript/build/guides.
-process.chdir("../../../../examples/guides");
+process.chdir("../../../../examples/guides/typescript");
 
 const app = new Holdfast();
 const effects: string[] = [];
@@ -22,7 +22,7 @@ function charge(item: string): string {
 }
 
 // region order
-const order = app.job("order", { version: 2, checkable: true }, async (run, item: string) => {
+const order = app.workflow("order", { version: 2 }, async (run, item: string) => {
   if (run.handlerVersion >= 2) await run.step("check fraud", () => checkFraud(item));
   await run.step("charge", () => charge(item));
   return run.waitFor<string>("shipped");

@@ -11,7 +11,7 @@ import (
 
 // sdk/scenarios has the verdicts that a real worker can easily be brought to.
 func TestJudge(t *testing.T) {
-	text, err := os.ReadFile("../../../examples/guides/testdata/order.json") // the step "charge", and the open wait "shipped"
+	text, err := os.ReadFile("testdata/order.json") // the step "charge", and the open wait "shipped"
 	if err != nil {
 		t.Fatal(err)
 	}
