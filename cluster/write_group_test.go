@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -11,7 +12,14 @@ import (
 func TestWriteGroup_SharesOneEntry(t *testing.T) {
 	t.Parallel()
 	leader := newTestCluster(t, 1, nil).leader()
-	<-leader.leader.serving(t.Context()).formatTried // an entry that begins with another write does not wait
+	for !checkWriteGroup(t, leader) {
+		t.Log("the group has followed one of the leader's own writes")
+	}
+}
+
+// checkWriteGroup returns false if the entry has another write too, since an entry that begins with
+// that write does not wait.
+func checkWriteGroup(t *testing.T, leader *Node) (conclusive bool) {
 	const writers = 20
 	group := writegroup.New(writers+1, time.Minute)
 	var proposals []*proposal
@@ -24,24 +32,30 @@ func TestWriteGroup_SharesOneEntry(t *testing.T) {
 		leave() // must not count a second time
 		proposals = append(proposals, p)
 	}
-	select {
-	case <-proposals[0].done:
-		t.Fatal("a write was committed while a member was missing")
-	case <-time.After(20 * time.Millisecond):
-	}
+	time.Sleep(20 * time.Millisecond) // long enough for a commit that must not happen
+	committedEarly := len(proposals[0].done) > 0
 	_, leave := group.Join(t.Context())
 	leave()
+	var first *fsm.EntryResult
 	entries := make(map[uint64]int)
 	for _, p := range proposals {
 		out, err := leader.await(t.Context(), p)
 		if err != nil {
 			t.Fatal(err)
 		}
+		first = cmp.Or(first, out.entry)
 		entries[out.entry.Index]++
+	}
+	if len(first.Results) > entries[first.Index] {
+		return false
+	}
+	if committedEarly {
+		t.Error("a write was committed while a member was missing")
 	}
 	if len(entries) != 1 {
 		t.Errorf("writes by log index: %v", entries)
 	}
+	return true
 }
 
 func TestWriteGroup_BlockedMemberStopsNoWrite(t *testing.T) {
