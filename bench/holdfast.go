@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -52,6 +53,20 @@ func startHoldfastBinary(ctx context.Context, binary, work string, d disks, node
 	// As in the other systems, a write whose response was lost is not retried.
 	h.Client, err = client.Dial(cluster.Addrs(), client.WithoutSessions())
 	return h, err
+}
+
+// dialFollower returns a client whose first address is that of a follower. Watches stay at that address
+// and are cheaper on the leader, so an election would otherwise decide which of two clusters is faster.
+func (h *holdfast) dialFollower(ctx context.Context) (*client.Client, error) {
+	leader, err := h.cluster.Leader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	addrs := h.cluster.Addrs()
+	if addrs[0] == h.cluster.Node(leader).Addr {
+		slices.Reverse(addrs)
+	}
+	return client.Dial(addrs)
 }
 
 func (h *holdfast) Label() string { return fmt.Sprintf("Holdfast, %d nodes", h.cluster.Len()) }

@@ -36,7 +36,7 @@ func startHoldfastJobs(ctx context.Context, work string, d disks) (jobSystem, er
 	}
 	h := &holdfastJobs{nodes: s.(*holdfast), label: holdfastLabel}
 	if err == nil {
-		h.client, err = client.Dial(h.nodes.cluster.Addrs())
+		h.client, err = h.nodes.dialFollower(ctx)
 	}
 	return h, err
 }
