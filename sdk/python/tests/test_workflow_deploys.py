@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support import await_suspension, cli, eventually, warnings_of
 
-from holdfast_sdk import Holdfast, PermanentError
+from holdfast_sdk import Holdfast, PermanentError, StepError
 from holdfast_sdk._workflow import replay as _replay
 from holdfast_sdk.testing import replay
 
@@ -202,3 +202,22 @@ def test_the_check_finds_a_new_final_error(cluster, app, kind, deploy):
     history = cli("job", "history", job.id, "--addrs", cluster.addrs[0], "--output=json")
     with pytest.raises(AssertionError, match="fails: invalid"):
         replay(deploy(rejects), history)
+
+
+def test_the_check_accepts_a_final_error_that_follows_a_stored_failure(cluster, app, kind, deploy):
+    def decline():
+        raise PermanentError("declined")
+
+    async def translates(run, pause=0):
+        try:
+            await run.step("charge", decline)
+        except StepError:
+            await asyncio.sleep(pause)
+            raise PermanentError("unpaid") from None
+
+    # The pause leaves the journal of a worker that has crashed just before the job's end.
+    with cluster.worker(deploy(lambda run: translates(run, pause=600))):
+        job = app.sync.submit(kind, None)
+        await_suspension(app, job)
+    history = cli("job", "history", job.id, "--addrs", cluster.addrs[0], "--output=json")
+    replay(deploy(translates), history)
