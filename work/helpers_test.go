@@ -41,7 +41,7 @@ type workbench struct {
 
 const (
 	// patience is how long a test waits for an event that must come.
-	patience = time.Minute
+	patience = 20 * time.Second
 	// ttl is that of the worker's leases.
 	ttl = 30 * time.Second
 	// at is where the clocks of the tests begin.
@@ -180,7 +180,12 @@ func (b *workbench) observe(s Settled) {
 // await waits until this many attempts and rows are settled.
 func (b *workbench) await(n int) []Settled {
 	b.t.Helper()
-	timeout := time.After(patience)
+	return b.awaitWithin(patience, n)
+}
+
+func (b *workbench) awaitWithin(limit time.Duration, n int) []Settled {
+	b.t.Helper()
+	timeout := time.After(limit)
 	for {
 		b.mu.Lock()
 		settled := append([]Settled(nil), b.settled...)

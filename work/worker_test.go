@@ -85,7 +85,6 @@ func TestWorker_HandlerOutcomes(t *testing.T) {
 			}},
 		{"also without an error", answer(nil, Fail("smtp", nil)), registry.StateFailed, "smtp",
 			func(o registry.ProcessAwaitOutput) bool { return o.Message == "" }},
-		{"a value that is too large is a refused output", answer(strings.Repeat("x", registry.MaxValueBytes), nil), registry.StateFailed, FailureOutput, nil},
 		{"a value without a JSON form is a refused output", answer(func() {}, nil), registry.StateFailed, FailureOutput, nil},
 		{"text that is not JSON is a refused output", answer(registry.JSON("{"), nil), registry.StateFailed, FailureOutput, nil},
 		{"a panic is a failure", func(context.Context, *Run) (any, error) { panic("boom") }, registry.StateFailed, FailurePanic,
@@ -108,6 +107,17 @@ func TestWorker_HandlerOutcomes(t *testing.T) {
 				t.Error("the lease was not released")
 			}
 		})
+	}
+}
+
+func TestWorker_ResultTooLarge(t *testing.T) {
+	b := newWorkbench(t)
+	b.register("p", registry.OwnerBound)
+	b.start(b.worker(map[string]handler{"email": answer(strings.Repeat("x", registry.MaxValueBytes), nil)}))
+	b.awaitWithin(time.Minute, 1) // encoding the value can take 30 s under the race detector
+	b.mustEnd("p", registry.StateFailed, FailureOutput)
+	if b.lease("p") != nil {
+		t.Error("the lease was not released")
 	}
 }
 
