@@ -70,12 +70,12 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
 	replayed := outcome != nil
 	if _, withheld := err.(*StepError); withheld {
-		err = c.holdIfCommitted(ctx, path, optionsOf[T](c, opts), err)
+		err = c.holdIfCommitted(ctx, path, *optionsOf[T](c, opts), err)
 	}
 	if outcome == nil && err == nil {
 		o := optionsOf[T](c, opts)
 		o.function = fn
-		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
+		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, *o)
 	}
 	switch {
 	case err == errDryRun:
@@ -104,10 +104,10 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 	return value, nil
 }
 
-func optionsOf[T any](c *call, opts []StepOption) stepOptions {
-	o := stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
+func optionsOf[T any](c *call, opts []StepOption) *stepOptions {
+	o := &stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
 	for _, opt := range opts {
-		opt(&o)
+		opt(o)
 	}
 	return o
 }
@@ -247,7 +247,8 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 	if o.Database != nil {
 		s.transactional, fn = true, c.inTransaction(s, fn, o)
 	}
-	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
+	fnCtx, cancel := context.WithCancel(ctx)
+	value, timedOut, err := c.callFunction(fnCtx, cancel, s, fn, o.timeout)
 
 	var entry *journal.Entry
 	final := false
@@ -315,9 +316,8 @@ func (c *call) noteRetry(s *stepRun) {
 	}
 }
 
-// callFunction calls a step's function, and waits for the inner calls that it has left running.
-func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Context) (any, error), timeout time.Duration) (value any, timedOut bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+// callFunction calls a step's function, cancels ctx, and waits for the inner calls that the function has left running.
+func (c *call) callFunction(ctx context.Context, cancel func(), s *stepRun, fn func(context.Context) (any, error), timeout time.Duration) (value any, timedOut bool, err error) {
 	defer cancel()
 	if timeout != 0 {
 		var stop context.CancelFunc

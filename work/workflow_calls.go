@@ -81,7 +81,7 @@ func decodeDelivered[T any](c *call, outcome *journal.Entry) (T, error) {
 func workflowStepOptions[T any](run *Run, function any, opts []StepOption) *stepOptions {
 	o := optionsOf[T](run.workflow.call, opts)
 	o.function, o.Jitter = function, true
-	return &o
+	return o
 }
 
 func workflowDo[T any](ctx context.Context, run *Run, name string, fn func(context.Context) (T, error), opts []StepOption) (none T, err error) {

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
+
+var errStepReturned = fmt.Errorf("the step's function has returned: %w", context.Canceled)
 
 // workflowStep implements [workflow.StepRun].
 type workflowStep struct {
@@ -26,7 +29,7 @@ func (h *workflowHost) newStep(execution *workflow.Execution, fn func(context.Co
 	return &workflowStep{host: h, execution: execution, fn: fn, options: o, meter: meter{PermitRequest: o.permit}}
 }
 
-func (s *workflowStep) Run(ctx context.Context) (entry *journal.Entry) {
+func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) (entry *journal.Entry) {
 	growStack()
 	var err error = errGoexit // stays only if the function does not return
 	defer func() {
@@ -40,27 +43,29 @@ func (s *workflowStep) Run(ctx context.Context) (entry *journal.Entry) {
 	err = s.host.locked(func(*call) (err error) {
 		c := s.host.newCall()
 		defer c.over.Store(true)
-		entry, err = c.observeStep(ctx, s.execution.Path.String(), func() (*journal.Entry, error) { return s.runOnce(ctx, c) })
+		entry, err = c.observeStep(ctx, s.execution.Path.String(), func() (*journal.Entry, error) { return s.runOnce(ctx, cancel, c) })
 		return err
 	})
 	return entry
 }
 
 // runOnce returns a *StepError if ctx has cut the run off. Any other error ends the attempt.
-func (s *workflowStep) runOnce(ctx context.Context, c *call) (entry *journal.Entry, err error) {
+func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFunc, c *call) (entry *journal.Entry, err error) {
 	path, fn, o := s.execution.Path, s.fn, *s.options
 	step := &stepRun{path: path, source: string(path), meter: &s.meter, keySuffix: c.replay.KeySuffix(&c.run.process, path)}
+	fnCtx := ctx
 	if o.Database != nil {
+		fnCtx, cancel = context.WithCancelCause(ctx) // reading the step's row needs ctx after the function
 		o.Database = supervisedDatabase{o.Database, s.execution}
 		step.transactional, fn = true, c.inTransaction(step, fn, o)
 	}
-	value, timedOut, returned := c.callFunction(ctx, step, fn, o.timeout)
+	value, timedOut, returned := c.callFunction(fnCtx, func() { cancel(errStepReturned) }, step, fn, o.timeout)
 	switch {
 	case step.stopped:
 		return nil, c.stop
 	case returned == nil:
 		entry, err = c.resultEntry(step, value, o)
-	case ctx.Err() != nil:
+	case ctx.Err() != nil && context.Cause(ctx) != errStepReturned:
 		return nil, cmp.Or[error](c.run.abortReason(), &StepError{Step: path.String(), Code: FailureInterrupted, Message: context.Cause(ctx).Error()})
 	default:
 		entry = c.failureEntry(step, returned, timedOut, o)

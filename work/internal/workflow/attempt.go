@@ -152,6 +152,8 @@ func (a *Attempt) runLive() (err error) {
 		if duty == nil {
 			duty = duties[next%len(duties)]
 			next++
+		} else {
+			next = 0 // each duty has to see the result before the attempt rests
 		}
 		err = duty(plan)
 	}
@@ -198,8 +200,16 @@ func (a *Attempt) proceed(plan *agenda) error {
 	return nil
 }
 
+// rest waits for news. checkWaits leaves checkAtMs at 0 when it has delivered an input.
 func (a *Attempt) rest(plan *agenda) error {
+	if len(a.finished) > 0 {
+		return nil
+	}
 	untilMs := min(a.checkAtMs, cmp.Or(plan.untilMs, never))
+	if untilMs == never && len(a.unwinding) == 0 {
+		<-a.news
+		return nil
+	}
 	leftMs := untilMs - min(untilMs, a.host.NowMs())
 	a.awaitNews(time.Duration(min(leftMs, registry.MaxDelayMs)) * time.Millisecond)
 	return nil

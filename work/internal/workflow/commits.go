@@ -50,7 +50,6 @@ func (a *Attempt) awaitCommit(plan *agenda) error {
 		return a.awaitSteps(plan)
 	}
 	a.committing = nil
-	a.Notify()
 	if run.returned && run.entry != nil {
 		return a.storeRuns(run)
 	}

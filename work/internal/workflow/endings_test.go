@@ -109,3 +109,20 @@ func TestDeferredCalls(t *testing.T) {
 		x.hasLogged("has skipped the deferred call")
 	})
 }
+
+func TestStep_ContextEndsWithItsFunction(t *testing.T) {
+	inBubble(t, "its error is still its failure", func(x *fixture) {
+		ended := make(chan struct{})
+		leavesGoroutine := func(ctx context.Context, f *flow) error {
+			context.AfterFunc(ctx, func() { close(ended) })
+			return down(ctx, f)
+		}
+		awaitsGoroutine := func(context.Context, *flow) error {
+			<-ended
+			return nil
+		}
+		x.start(orElse(step("a", leavesGoroutine), step("b", awaitsGoroutine)))
+		x.completes("")
+		x.hasRun("a b")
+	})
+}

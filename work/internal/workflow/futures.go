@@ -152,7 +152,9 @@ type awaitedCall struct {
 	group *Future
 }
 
-func (w *Workflow) awaitedCalls() (calls []awaitedCall) {
+// awaitedCalls returns a slice that is valid until its next call.
+func (w *Workflow) awaitedCalls() []awaitedCall {
+	w.awaited = w.awaited[:0]
 	var visit func(futures []*Future, group *Future)
 	visit = func(futures []*Future, group *Future) {
 		// The caller would never get the signals of a group whose branch fails later.
@@ -161,7 +163,7 @@ func (w *Workflow) awaitedCalls() (calls []awaitedCall) {
 			switch {
 			case f.Done(), awaitsBranch && f.call != nil && f.call.Kind == journal.KindListen:
 			case f.call != nil:
-				calls = append(calls, awaitedCall{f.call, group})
+				w.awaited = append(w.awaited, awaitedCall{f.call, group})
 			default:
 				visit(f.members, f)
 			}
@@ -170,5 +172,5 @@ func (w *Workflow) awaitedCalls() (calls []awaitedCall) {
 	for element := w.waiters.Front(); element != nil; element = element.Next() {
 		visit(element.Value.(*waiter).futures, nil)
 	}
-	return calls
+	return w.awaited
 }

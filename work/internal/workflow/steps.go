@@ -93,7 +93,7 @@ func (a *Attempt) launch(run *Execution) {
 	go func() {
 		defer a.Notify()
 		defer a.noteReturn(run)
-		run.entry = run.body.Run(ctx)
+		run.entry = run.body.Run(ctx, run.interrupt)
 	}()
 }
 

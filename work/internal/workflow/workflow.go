@@ -55,6 +55,7 @@ type Workflow struct {
 	open []*Call
 	// waiters has a *waiter for each branch that awaits futures.
 	waiters list.List
+	awaited []awaitedCall
 	// finished counts the futures that are done.
 	finished int
 	// failedBranches has the futures of work.Go that have errors.

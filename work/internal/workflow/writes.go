@@ -24,7 +24,6 @@ func (a *Attempt) write(records []journal.Write, inputs []journal.Path) error {
 		records = slices.Insert(records, 0, journal.Write{Entry: report})
 		w.progress = nil
 	}
-	a.Notify()
 	if len(inputs) == 0 && w.recordedTurns > w.turn {
 		return a.host.Write(records)
 	}
