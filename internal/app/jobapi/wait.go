@@ -26,6 +26,8 @@ type progress struct {
 	timer   bool
 	// backoff is the retry of an earlier attempt, whose delay an operator can waive.
 	backoff *journal.Entry
+	// unclaimed is a retry that is due, and waits only for a new claim.
+	unclaimed *journal.Entry
 	// resultBytes is the size of a finished child's result.
 	resultBytes int
 }
@@ -259,6 +261,9 @@ func (d *advance) checkBackoff(retry *journal.Entry) progress {
 	p.UntilMs = retry.DueMs()
 	if plan.Waivable {
 		p.backoff = retry
+	}
+	if nowMs >= retry.DueMs() {
+		p.unclaimed = retry
 	}
 	return p
 }

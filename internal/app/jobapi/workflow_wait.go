@@ -56,6 +56,12 @@ func (d *advance) waitInWorkflow(ctx context.Context) error {
 		}
 		waits.over = append(waits.over, denied...)
 	}
+	staysInWorker := !d.in.Suspend || pending.inPlace
+	for _, w := range waits.open {
+		if w.unclaimed != nil && staysInWorker { // another branch may put off the next claim forever
+			waits.over = append(waits.over, recorded(w.unclaimed, journal.Readiness{}))
+		}
+	}
 	if err := d.resolve(ctx, nil, waits.over); err != nil {
 		return err
 	}

@@ -88,6 +88,7 @@ type Backoff struct {
 	// InWorker keeps the job from being suspended.
 	InWorker bool
 	// NeedsClaim leaves the retry to another attempt, because only a claim is subject to rates and pauses.
+	// A workflow ignores that while another branch keeps the job from being suspended.
 	NeedsClaim bool
 	// Waivable marks the backoff of an earlier attempt, which ends if an operator has released the job.
 	Waivable bool

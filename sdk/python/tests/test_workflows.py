@@ -212,6 +212,33 @@ def test_jitter_is_the_default_in_workflows(cluster, app, kind, start, sort, opt
     assert (retry["delay_ms"] < DAY * 1000) == has_jitter
 
 
+@pytest.mark.parametrize("other_branch", ["none", "step", "sleeps", "timers"])
+def test_limit_keys_delay_no_retry_for_a_busy_branch(app, kind, start, effects, other_branch):
+    async def flaky():
+        effects.append("request")
+        if len(effects) == 1:
+            raise ConnectionError
+
+    async def keep_busy(run):
+        for n in range(10_000):
+            if other_branch == "step":
+                await run.step("stall", asyncio.sleep, DAY)
+            elif other_branch == "sleeps":
+                await asyncio.sleep(0.1)
+            elif other_branch == "timers":
+                await run.sleep(f"pause {n}", 0.1)
+
+    @app.workflow(kind, limit_keys=[kind])
+    async def job(run, _):
+        busy = asyncio.create_task(keep_busy(run))
+        await run.step("flaky", flaky, backoff=Backoff(0.1))
+        busy.cancel()
+
+    submitted = start(job)
+    app.sync.result(submitted, timeout=20)
+    assert app.sync.get(submitted).attempts == (2 if other_branch == "none" else 1)
+
+
 def test_a_pause_is_free_and_a_budget_holds(app, kind, start, effects):
     async def request():
         effects.append("request")

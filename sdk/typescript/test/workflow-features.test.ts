@@ -175,6 +175,20 @@ test("a step waits for its budget, and is charged what it reports", async () => 
   assert.deepEqual((await app.get(id)).usage, { tokens: 7 });
 });
 
+test("the limit keys of a job delay no retry for a busy branch", async () => {
+  let runs = 0;
+  const flaky = () => {
+    runs++;
+    if (runs === 1) throw new Error("unavailable");
+    return runs;
+  };
+  const id = await h.start(
+    (run) => run.abortable(() => Promise.race([run.step("stall", stall), run.step("flaky", flaky)])),
+    { limitKeys: ["tenant"] },
+  );
+  assert.equal(await app.result(id), 2);
+});
+
 test("a step that is given up pays for its usage, and frees its permit", async () => {
   await app.limits.set("single", { concurrency: 1 });
   const options = { limitKeys: ["single"] };

@@ -14,8 +14,7 @@ type agenda struct {
 	untilMs                      uint64
 	// busy means that something other than a wait keeps the job in the worker.
 	busy bool
-	// handsBack means that a step is left to another attempt: a shutdown may cut off its only run, or its
-	// retry needs a new claim.
+	// handsBack means that a step is left to another attempt, because a shutdown may cut off its only run.
 	handsBack bool
 }
 

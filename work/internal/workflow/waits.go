@@ -38,6 +38,8 @@ type outlook struct {
 	wokenByMember bool
 	// waivable has the runs whose backoffs an operator can end.
 	waivable []*Execution
+	// unclaimed has the retries that are due, and wait for a new claim if the job can be suspended.
+	unclaimed []*Execution
 }
 
 func (a *Attempt) checkWaits(plan *agenda) error {
@@ -75,6 +77,7 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 		next.inWorker = true
 	}
 	if plan.busy || next.inWorker || plan.timeout != nil && plan.untilMs <= nowMs+shortTimerMs {
+		a.endBackoffs(next.unclaimed)
 		return nil
 	}
 	return a.suspend(plan, next)
@@ -94,15 +97,12 @@ func (o *outlook) recheckAtMs(nowMs, tookMs uint64) uint64 {
 
 func (a *Attempt) suspend(plan *agenda, next *outlook) error {
 	switch {
-	case plan.handsBack:
+	case plan.handsBack || len(next.unclaimed) > 0:
 		next.UntilMs = a.host.NowMs()
 	case next.UntilMs == 0 && !next.Listens() && len(next.Children) == 0 && !next.Permits:
 		return failure(rules.FailureNotDeterministic, "nothing can wake the workflow %s: its branches await each other", a.live.whereabouts())
 	case len(next.waivable) > 0 && !a.progressed && !next.wokenByMember && next.WokenByOperator(a.Job, a.Journal.Journal, a.host.Stop()):
-		for _, run := range next.waivable {
-			run.retry = nil
-		}
-		a.checkAtMs = 0
+		a.endBackoffs(next.waivable)
 		return nil
 	}
 	if a.live.recordedTurns <= a.live.turn {
@@ -130,11 +130,18 @@ func (a *Attempt) checkBackoffs(plan *agenda, next *outlook) {
 				next.waivable = append(next.waivable, run)
 			}
 		case backoff.NeedsClaim:
-			plan.handsBack = true
+			next.unclaimed = append(next.unclaimed, run)
 		default:
 			run.retry = nil
 			next.news = true
 		}
+	}
+}
+
+func (a *Attempt) endBackoffs(runs []*Execution) {
+	for _, run := range runs {
+		run.retry = nil
+		a.checkAtMs = 0
 	}
 }
 
