@@ -2,7 +2,7 @@
 # that is compiling, so the compilers and linters use the time in which the SDKs' tests wait.
 
 # The packages with the most goroutines and locks. The full run has all of .ci/race-packages.
-concurrent=(./work ./client ./cluster ./transport/pipeline)
+concurrent=(./work ./work/internal/workflow ./client ./cluster ./transport/pipeline)
 
 # Only the full run has staticcheck, which would analyze all dependencies again.
 lint() {

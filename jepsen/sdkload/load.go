@@ -2,7 +2,7 @@
 // TypeScript clients and workers that use the job API, and archivers that copy their jobs. [Bank]
 // moves money through the outbox and SQL steps. Both inject faults into their processes, while the
 // nemeses do the same to the nodes. So do [Conversations], which sends signals to Go workers, and
-// [Workflows], which runs generated Python and TypeScript workflows.
+// [Workflows], which runs generated Go, Python and TypeScript workflows.
 package sdkload
 
 import (

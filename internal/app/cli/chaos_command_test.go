@@ -97,6 +97,25 @@ func TestBreak_FindsOnlyPlantedBugs(t *testing.T) {
 	})
 }
 
+func TestBreak_Workflow(t *testing.T) {
+	t.Parallel()
+	worker := filepath.Join(t.TempDir(), "worker")
+	if output, err := exec.Command("go", "build", "-o", worker, "./testdata/workflow").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	args := []string{"--time", "1s", "--faults", "kill-worker", "--strict-results", "--jobs", shopJobs, "--", worker}
+	t.Run("right", func(t *testing.T) {
+		t.Parallel()
+		if page := wantFaults(t, nil, args...); !strings.Contains(page, "and sent the same key each time") {
+			t.Error("no step began again")
+		}
+	})
+	t.Run("no-key", func(t *testing.T) {
+		t.Parallel()
+		wantFaults(t, []string{"no-key", "paid-twice"}, append(args, "--no-key")...)
+	})
+}
+
 // The worker's schedule fires every second, and has the same kind as the submitted jobs.
 func TestBreak_WorkerWithSchedule(t *testing.T) {
 	t.Parallel()
