@@ -54,8 +54,10 @@ func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFu
 	path, fn, o := s.execution.Path, s.fn, *s.options
 	step := &stepRun{path: path, source: string(path), meter: &s.meter, keySuffix: c.replay.KeySuffix(&c.run.process, path)}
 	fnCtx := ctx
+	if o.Database != nil || c.observed != nil { // the read of the step's row and the hooks need ctx afterwards
+		fnCtx, cancel = context.WithCancelCause(ctx)
+	}
 	if o.Database != nil {
-		fnCtx, cancel = context.WithCancelCause(ctx) // reading the step's row needs ctx after the function
 		o.Database = supervisedDatabase{o.Database, s.execution}
 		step.transactional, fn = true, c.inTransaction(step, fn, o)
 	}

@@ -125,4 +125,13 @@ func TestStep_ContextEndsWithItsFunction(t *testing.T) {
 		x.completes("")
 		x.hasRun("a b")
 	})
+	inBubble(t, "that of its hook does not", func(x *fixture) {
+		errs := make(chan error, 1)
+		x.hooks = &work.Hooks{Step: func(ctx context.Context, _ *work.Run, _ string) (context.Context, func(work.Outcome, string, error)) {
+			return ctx, func(work.Outcome, string, error) { errs <- ctx.Err() }
+		}}
+		x.start(step("a", works))
+		x.completes("")
+		x.must(<-errs)
+	})
 }

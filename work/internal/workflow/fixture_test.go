@@ -32,6 +32,7 @@ type fixture struct {
 	repaired atomic.Bool
 	// leasesToLose is how many of the next runs of steps lose their job's lease.
 	leasesToLose atomic.Int64
+	hooks        *work.Hooks
 
 	mu sync.Mutex
 	// ran has the runs of steps since the last call of takeRuns, and keys the idempotency keys of all runs.
@@ -95,6 +96,9 @@ func (x *fixture) startWorker(register func(*work.Worker)) (stop func()) {
 	w := work.NewWorker(x.r, work.WithLogger(slog.New(slog.NewTextHandler(x, nil))))
 	register(w)
 	ctx, cancel := context.WithCancel(x.Context())
+	if x.hooks != nil {
+		ctx = work.ContextWithHooks(ctx, *x.hooks)
+	}
 	stopped := make(chan error)
 	go func() { stopped <- w.Run(ctx) }()
 	stop = sync.OnceFunc(func() {

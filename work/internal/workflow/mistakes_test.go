@@ -49,6 +49,23 @@ func (m mistake) program(ctx context.Context, f *flow) error {
 	return f.step(ctx, "after", works)
 }
 
+func TestMistake_AfterTheJobHasFinished(t *testing.T) {
+	inBubble(t, "is_logged", func(x *fixture) {
+		finished, errs := make(chan struct{}), make(chan error)
+		x.start(func(ctx context.Context, f *flow) error {
+			go func() {
+				<-finished
+				errs <- errOf(work.Do(ctx, f.here(), "a", f.forbidden))
+			}()
+			return nil
+		})
+		x.completes("")
+		close(finished)
+		x.contains(<-errs, "work.Go")
+		x.hasLogged(x.markedLine())
+	})
+}
+
 func TestMistake_EndsTheAttempt(t *testing.T) {
 	for name, m := range map[string]mistake{
 		"native_goroutine": {"work.Go", func(ctx context.Context, f *flow) {

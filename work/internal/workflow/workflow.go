@@ -160,7 +160,11 @@ func (w *Workflow) ContinueAsNew(ctx context.Context, input registry.JSON) error
 func (w *Workflow) Enter(ctx context.Context) error {
 	inBranch, panicking := inspectStack()
 	if !inBranch {
-		return w.stop(w.attempt.host.MisplacedCall(ctx))
+		err := w.attempt.host.MisplacedCall(ctx)
+		if w.fault.Load() == nil { // the attempt may be over, and then nothing else reports the call
+			w.attempt.host.Log("a call from outside the workflow's branches was rejected", err)
+		}
+		return w.stop(err)
 	}
 	if w.Closed() && w.warnsOfDeferred.CompareAndSwap(true, false) {
 		w.attempt.host.Warn(rules.WarningStepDropped, "work.ContinueAsNew has skipped the deferred call at "+CallerLine()+": make that call first")
