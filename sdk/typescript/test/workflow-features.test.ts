@@ -184,7 +184,7 @@ test("the limit keys of a job delay no retry for a busy branch", async () => {
   };
   const id = await h.start(
     (run) => run.abortable(() => Promise.race([run.step("stall", stall), run.step("flaky", flaky)])),
-    { limitKeys: ["tenant"] },
+    { limitKeys: ["tenant"], attempts: 2 },
   );
   assert.equal(await app.result(id), 2);
 });
