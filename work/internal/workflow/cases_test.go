@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
+const week = 7 * 24 * time.Hour
+
 // story is a job that is continued until it completes or a continue is rejected. What is down or stalls
 // works from its third generation on.
 type story struct {
@@ -30,7 +32,17 @@ type story struct {
 // checkStories runs each story twice: undisturbed, and with leases that are lost in each generation.
 func checkStories(t *testing.T, stories map[string]story) {
 	for name, s := range stories {
-		inBubble(t, name, func(x *fixture) { s.check(x, 0) })
+		var points int64
+		inBubble(t, name, func(x *fixture) {
+			s.check(x, 0)
+			points = x.crashes.points.Load()
+		})
+		for point := int64(1); point <= points; point += crashStride(points) {
+			inBubble(t, fmt.Sprint(name, "_with_crash_", point), func(x *fixture) {
+				x.crashes.at = point
+				s.check(x, 0)
+			})
+		}
 		inBubble(t, name+"_with_lost_leases", func(x *fixture) { s.check(x, 2) })
 	}
 }
@@ -62,6 +74,7 @@ func (s story) check(x *fixture, lostLeases int64) {
 	starts := make([]string, strings.Count(s.want, ","))
 	copy(starts, s.from)
 	for _, from := range starts {
+		time.Sleep(week)
 		if err := x.continueJob(registry.Continuation{From: from}); err != nil {
 			x.Log(err)
 			events = append(events, "rejected")
@@ -127,9 +140,9 @@ func TestContinue_Sequential(t *testing.T) {
 	poll := sequence(numbered(7, func(name string) program { return sleep(name, 4*time.Second) })...)
 	besideTimer := func(ctx context.Context, f *flow) error {
 		began := f.run.Now()
-		err := all(sleep("minute", time.Minute), step("b", down))(ctx, f)
+		err := all(sleep("past both continues", 2*week+time.Minute), step("b", down))(ctx, f)
 		if err == nil {
-			f.equal("the wait", f.run.Now().Sub(began).Truncate(2*time.Second), "1m0s")
+			f.equal("the wait", f.run.Now().Sub(began).Truncate(2*time.Second)-2*week, "1m0s")
 		}
 		return err
 	}

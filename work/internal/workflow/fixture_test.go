@@ -32,6 +32,7 @@ type fixture struct {
 	repaired atomic.Bool
 	// leasesToLose is how many of the next runs of steps lose their job's lease.
 	leasesToLose atomic.Int64
+	crashes      *crashes
 	hooks        *work.Hooks
 
 	mu sync.Mutex
@@ -47,7 +48,8 @@ type fixture struct {
 func inBubble(t *testing.T, name string, test func(x *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			test(&fixture{T: t, r: memory.New(), id: "job", keys: make(map[string][]string)})
+			r := memory.New()
+			test(&fixture{T: t, r: r, crashes: &crashes{Registry: r}, id: "job", keys: make(map[string][]string)})
 		})
 	})
 }
@@ -93,7 +95,7 @@ func (x *fixture) hasLogged(text string) {
 
 // startWorker runs a worker until stop is called or the test ends.
 func (x *fixture) startWorker(register func(*work.Worker)) (stop func()) {
-	w := work.NewWorker(x.r, work.WithLogger(slog.New(slog.NewTextHandler(x, nil))))
+	w := work.NewWorker(x.crashes, work.WithLogger(slog.New(slog.NewTextHandler(x, nil))))
 	register(w)
 	ctx, cancel := context.WithCancel(x.Context())
 	if x.hooks != nil {
@@ -114,6 +116,9 @@ func (x *fixture) startWorker(register func(*work.Worker)) (stop func()) {
 // handler returns a function whose result is what the program has noted.
 func (x *fixture) handler(p program) func(context.Context, *work.Run, string) (string, error) {
 	return func(ctx context.Context, run *work.Run, input string) (string, error) {
+		if run.Kind() == "job" {
+			x.crashes.run.Store(run)
+		}
 		f := &flow{fixture: x, run: run, input: input}
 		err := p(ctx, f)
 		return strings.Join(f.notes, " "), err
