@@ -297,14 +297,17 @@ func TestWorkflowMistakes_Loop(t *testing.T) {
 		return err
 	}
 	wrong := func(ctx context.Context, run *work.Run) (any, error) {
+		// region loop
 		// Wrong
 		for poll := 0; ; poll++ {
 			if err := checkAndSleep(ctx, run, poll); err != nil {
 				return nil, err
 			}
 		}
+		// endregion
 	}
 	right := func(ctx context.Context, run *work.Run) (any, error) {
+		// region loop
 		// Right
 		for poll := range maxPolls {
 			if err := checkAndSleep(ctx, run, poll); err != nil {
@@ -312,6 +315,7 @@ func TestWorkflowMistakes_Loop(t *testing.T) {
 			}
 		}
 		return nil, work.ContinueAsNew(ctx, run, input)
+		// endregion
 	}
 	wantReplays(t, wrong, "full")
 	wantReplays(t, right, "continued")
