@@ -31,6 +31,7 @@ func (h *workflowHost) newStep(execution *workflow.Execution, fn func(context.Co
 
 func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) (entry *journal.Entry) {
 	growStack()
+	defer cancel(errStepReturned)
 	var err error = errGoexit // stays only if the function does not return
 	defer func() {
 		if panicked := recover(); panicked != nil { // in a hook or a MarshalJSON

@@ -56,7 +56,7 @@ func (d *advance) waitInWorkflow(ctx context.Context) error {
 		}
 		waits.over = append(waits.over, denied...)
 	}
-	staysInWorker := !d.in.Suspend || pending.inPlace
+	staysInWorker := !d.in.Suspend || pending.inPlace || pending.more || len(waits.over) > 0
 	for _, w := range waits.open {
 		if w.unclaimed != nil && staysInWorker { // another branch may put off the next claim forever
 			waits.over = append(waits.over, recorded(w.unclaimed, journal.Readiness{}))

@@ -2,10 +2,12 @@ package jobapi_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -125,6 +127,24 @@ func TestWorkflowWait_OnlyAnOperatorWaivesABackoff(t *testing.T) {
 	x.suspend(waits)
 	a.pollForPermits().finish(`"result": 1`)
 	a.nextRun().suspend(waits)
+}
+
+func TestWorkflowWait_RetryNeedsAClaimOnlyIfTheJobCanBeSuspended(t *testing.T) {
+	a := start(t, 1, nil)
+	a.call("SubmitJobs", `{"jobs": [{"kind": "flow", "id": "j", "limit_keys": ["k"]}]}`)
+	x := a.nextRun()
+	x.write(`{"path": "a", "failure": {"failure": {"retry_after_ms": 1}}}, {"path": "t", "timer_ms": 1}`)
+	nodetest.Eventually(t, "the timer is due, and so the retry", func() error {
+		if status := x.advance(`"waits": [{"path": "t"}]`).String(); !strings.Contains(status, "offer_id") {
+			return fmt.Errorf("no offer in %s", status)
+		}
+		return nil
+	})
+	const retried = `{"state": "running", "resolved": [{"path": "a"}]}`
+	x.advance(`"waits": [{"path": "a"}]`).has(retried)
+	x.advance(`"suspend": true, "waits": [{"path": "a"}, {"path": "t"}]`).has(retried)
+	x.advance(`"suspend": true, "waits": [{"path": "a"}]`)
+	a.nextRun().advance(`"suspend": true, "waits": [{"path": "a"}]`).has(retried)
 }
 
 func TestJitter_ShortensOnlyABackoff(t *testing.T) {

@@ -125,13 +125,15 @@ func TestStep_ContextEndsWithItsFunction(t *testing.T) {
 		x.completes("")
 		x.hasRun("a b")
 	})
-	inBubble(t, "that of its hook does not", func(x *fixture) {
-		errs := make(chan error, 1)
+	inBubble(t, "that of its hook ends after the hook", func(x *fixture) {
+		errs := make(chan error, 2)
 		x.hooks = &work.Hooks{Step: func(ctx context.Context, _ *work.Run, _ string) (context.Context, func(work.Outcome, string, error)) {
+			context.AfterFunc(ctx, func() { errs <- ctx.Err() })
 			return ctx, func(work.Outcome, string, error) { errs <- ctx.Err() }
 		}}
 		x.start(step("a", works))
 		x.completes("")
 		x.must(<-errs)
+		x.equal("the cancellations", len(errs), "1")
 	})
 }

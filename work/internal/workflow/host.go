@@ -48,7 +48,7 @@ var ErrOutdated = errors.New("the outcome of the wait is outdated")
 // StepRun is one run of a step's function.
 type StepRun interface {
 	// Run returns the result, failure or retry, or nil if ctx has cut the run off. Once the step's
-	// function has returned, Run may end ctx with cancel.
+	// function has returned, Run ends ctx with cancel.
 	Run(ctx context.Context, cancel context.CancelCauseFunc) *journal.Entry
 	// Settle returns what the run has used, even while its function is still running.
 	Settle() journal.Settlement

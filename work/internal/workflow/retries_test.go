@@ -1,6 +1,8 @@
 package workflow_test
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -28,6 +30,19 @@ func TestRetry_InJobWithLimitKeys(t *testing.T) {
 			x.equal("the attempts", x.status().Runs.Attempts, "1")
 		})
 	}
+	inBubble(t, "it_does_not_wait_for_ready_timers", func(x *fixture) {
+		x.start(func(ctx context.Context, f *flow) error {
+			f.branch(ctx, flaky)
+			_ = sleep("until the step has failed", 100*time.Millisecond)(ctx, f)
+			for n := 0; f.runsOf("a") < 2 && n < 100; n++ {
+				time.Sleep(100 * time.Millisecond) // otherwise the fake clock would stand still
+				_ = sleep(fmt.Sprint(n), 0)(ctx, f)
+			}
+			return nil
+		}, work.LimitKeys("tenant"))
+		x.completes("")
+		x.hasRun("a a")
+	})
 }
 
 func TestRetry_HasJitter(t *testing.T) {

@@ -67,6 +67,7 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 		}
 	}
 	if next.news || a.cancellationIsDue() {
+		a.endBackoffs(next.unclaimed)
 		return nil
 	}
 	nowMs := a.host.NowMs()
