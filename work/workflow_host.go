@@ -82,12 +82,22 @@ func (h *workflowHost) Write(writes []journal.Write) error {
 				}
 			}
 			writes = writes[written:]
+			h.postponeWatch()
 		}
 		if j := &h.run.journal; j.stale() { // a cancellation may have come before the write
 			return c.read(h.ctx, j.reads+1)
 		}
 		return nil
 	})
+}
+
+// postponeWatch restarts the delay before the watch for cancellations, since a write reveals them too.
+// Only polling finds an abandon request, so this is limited to a tenth of the first polling interval.
+func (h *workflowHost) postponeWatch() {
+	w, timer := h.run.worker, h.run.supervisor.timer
+	if timer != nil && w.clock()-h.run.began < w.leaseTTL/30 && timer.Stop() {
+		timer.Reset(w.followDelay())
+	}
 }
 
 // appendSome avoids a batch for a single entry, which can then share a call with those of other jobs.

@@ -81,6 +81,29 @@ func startWorkflowNode(t *testing.T) *client.Client {
 	return dial(t, nodes)
 }
 
+// The lease is so long that polling cannot find the request.
+func TestWorkflow_WatchesForCancellationAfterItsWrites(t *testing.T) {
+	t.Parallel()
+	c := startWorkflowNode(t)
+	stalled := make(chan struct{}, 1)
+	handler := func(ctx context.Context, run *work.Run, _ string) (string, error) {
+		if _, err := echoStep(ctx, run, "quick", ""); err != nil {
+			return "", err
+		}
+		return work.Do(ctx, run, "stall", func(ctx context.Context) (string, error) {
+			stalled <- struct{}{}
+			<-ctx.Done()
+			return "", ctx.Err()
+		})
+	}
+	keepRunning(t, workflowWorker(t, c, "job", handler, work.WithLeaseTTL(time.Hour)))
+	job, err := work.Submit(t.Context(), c, "job", "")
+	check(t, err)
+	next(t, stalled, "the second step")
+	check(t, work.Cancel(t.Context(), c, job.ID, "not needed"))
+	awaitState(t, c, job.ID, registry.StateCancelled)
+}
+
 func TestWorkflow_OnANode(t *testing.T) {
 	t.Parallel()
 	c := startWorkflowNode(t)
