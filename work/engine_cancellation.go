@@ -59,7 +59,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	if streams || awaits {
 		watching.Go(func() { w.watchCancelRequests(ctx, watcher, awaiter, run) })
 	}
-	for wait := interval - w.followDelay(); retry.Sleep(ctx, wait); wait = interval {
+	for wait := interval - w.longestFollowDelay(run.Kind()); retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.granted.ProcessID, "error", err)
 		}
