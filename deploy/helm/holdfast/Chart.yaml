@@ -1,5 +1,5 @@
 apiVersion: v2
 name: holdfast
 description: A Raft-replicated process registry and durable job queue
-version: 0.5.0-dev
+version: 0.6.0-dev
 home: https://github.com/holdfast-registry/holdfast
