@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -35,7 +36,7 @@ type dialer struct{ grpc.DialOption }
 func (dialer) OnlyDials() {}
 
 // dial returns a client that is closed when its process is killed or the run ends.
-func (s *simulation) dial(from *endpoint, options ...client.Option) *client.Client {
+func (s *simulation) dial(from *simnet.Endpoint, options ...client.Option) *client.Client {
 	var addrs []string
 	for _, i := range s.random.Perm(voters + 1) {
 		addrs = append(addrs, addrOf(nodeHost(i)))
@@ -80,7 +81,7 @@ func (s *simulation) startLeaseClients(ctx context.Context, running *sync.WaitGr
 		}
 		name := fmt.Sprint("c", i+1)
 		c := &leaseClient{
-			Client: workload.NewClient(name, s.dial(s.network.attach(clientHost(host)), options...), s.recorder),
+			Client: workload.NewClient(name, s.dial(s.network.Attach(clientHost(host)), options...), s.recorder),
 			name:   name, random: rand.New(rand.NewPCG(s.Seed, uint64(host))),
 		}
 		running.Go(func() {

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 )
 
 // Healing need not restart a node, because awaitRecovery does.
@@ -34,8 +36,8 @@ func (s *simulation) crashInAppend(victim *member) (heal func()) {
 		if afterWrite {
 			_ = write() // the process does not live to see the result
 		}
-		time.Sleep(2 * maxLatency)
-		p.endpoint.kill()
+		time.Sleep(2 * simnet.MaxLatency)
+		p.endpoint.Kill()
 		<-p.discarded
 		return errCrashed
 	})
@@ -48,35 +50,35 @@ func (s *simulation) restartNode(victim *member) (heal func()) {
 
 // linksFrom returns the links from a host to every node, and optionally to the lease clients, the
 // producer and the workers.
-func linksFrom(host netip.Addr, clients bool) (links []link) {
+func linksFrom(host netip.Addr, clients bool) (links []simnet.Link) {
 	for i := range voters + 1 {
-		links = append(links, link{host, nodeHost(i)})
+		links = append(links, simnet.Link{From: host, To: nodeHost(i)})
 	}
 	if clients {
-		links = append(links, link{host, producerHost})
+		links = append(links, simnet.Link{From: host, To: producerHost})
 		for _, i := range slices.Concat(leaseHosts, workerHosts) {
-			links = append(links, link{host, clientHost(i)})
+			links = append(links, simnet.Link{From: host, To: clientHost(i)})
 		}
 	}
 	return links
 }
 
-func reversed(links []link) (back []link) {
+func reversed(links []simnet.Link) (back []simnet.Link) {
 	for _, l := range links {
-		back = append(back, l.reversed())
+		back = append(back, l.Reversed())
 	}
 	return back
 }
 
-func bothWays(links []link) []link { return slices.Concat(links, reversed(links)) }
+func bothWays(links []simnet.Link) []simnet.Link { return slices.Concat(links, reversed(links)) }
 
 // partition cuts links. When it heals, the bytes in flight either arrive late or are lost with their
 // connections.
-func (s *simulation) partition(links []link) (heal func()) {
-	restore, lose := s.network.cut(links...), s.random.IntN(2) == 0
+func (s *simulation) partition(links []simnet.Link) (heal func()) {
+	restore, lose := s.network.Cut(links...), s.random.IntN(2) == 0
 	return func() {
 		if lose {
-			s.network.reset(links...)
+			s.network.Reset(links...)
 		}
 		restore()
 	}
@@ -98,16 +100,16 @@ func (s *simulation) cutOneWay(victim *member) (heal func()) {
 
 // cutOneLink separates two nodes that both still reach the third.
 func (s *simulation) cutOneLink(victim *member) (heal func()) {
-	return s.partition(bothWays([]link{{victim.host, s.others(victim)[0].host}}))
+	return s.partition(bothWays([]simnet.Link{{From: victim.host, To: s.others(victim)[0].host}}))
 }
 
 func (s *simulation) slowNetwork(victim *member) (heal func()) {
-	return s.network.slow(victim.host, between(s.random, 10*time.Millisecond, time.Second))
+	return s.network.Slow(victim.host, between(s.random, 10*time.Millisecond, time.Second))
 }
 
 func (s *simulation) resetConnections(victim *member) (heal func()) {
 	for range 20 {
-		s.network.reset(linksFrom(victim.host, true)...)
+		s.network.Reset(linksFrom(victim.host, true)...)
 		time.Sleep(between(s.random, 0, 200*time.Millisecond))
 	}
 	return nothing
@@ -181,7 +183,7 @@ func (s *simulation) anyWorker() *worker { return s.workers[s.random.IntN(len(s.
 func (s *simulation) crashWorker(*member) (heal func()) {
 	w := s.workers[0]
 	w.shutDown()
-	w.endpoint.kill()
+	w.endpoint.Kill()
 	return func() { s.startWorker(w) }
 }
 
@@ -238,8 +240,8 @@ func (s *simulation) changeMembers(what string, crash bool, change func(context.
 		}
 		if crash {
 			crash = false
-			defer leader.endpoint.kill()
-			time.AfterFunc(between(s.random, 0, 30*time.Millisecond), leader.endpoint.kill)
+			defer leader.endpoint.Kill()
+			time.AfterFunc(between(s.random, 0, 30*time.Millisecond), leader.endpoint.Kill)
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, 15*time.Second)
 		defer cancel()

@@ -78,7 +78,7 @@ func (s *simulation) crashInVote(behind *member) {
 	voting := voter.process
 	disconnect := s.messages.intercept(func(m message) error {
 		if m.to == voter.id && m.kind == timeoutNow && m.response || m.from == voter.id {
-			voting.endpoint.kill()
+			voting.endpoint.Kill()
 			return errLost
 		}
 		return nil
@@ -109,7 +109,7 @@ func (s *simulation) interruptTransfers(leader *member) {
 	// The first transfer's request stays in the replication queue, and the second waits for room.
 	s.transfer(leader, target)
 	s.transfer(leader, target)
-	restore := s.network.cut(bothWays(linksFrom(leader.host, false))...)
+	restore := s.network.Cut(bothWays(linksFrom(leader.host, false))...)
 	s.await(5*time.Second, next.serves)
 	release()
 	restore()

@@ -63,7 +63,7 @@ func newLedger(s *simulation) *ledger {
 
 // start starts the workers, and submits jobs until ctx is done.
 func (l *ledger) start(ctx context.Context, running *sync.WaitGroup) {
-	l.producer = l.dial(l.network.attach(producerHost))
+	l.producer = l.dial(l.network.Attach(producerHost))
 	l.must(l.producer.SetRetention(ctx, retentionRule))
 	for _, host := range workerHosts {
 		w := &worker{host: clientHost(host)}

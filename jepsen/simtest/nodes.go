@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -52,7 +53,7 @@ type process struct {
 	*node.Node
 	simulation *simulation
 	id         string
-	endpoint   *endpoint
+	endpoint   *simnet.Endpoint
 	log        logStore
 	// mayExit is set by a fault that a watchdog should respond to.
 	mayExit atomic.Bool
@@ -70,7 +71,7 @@ type process struct {
 func nodeHost(i int) netip.Addr   { return netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)}) }
 func clientHost(i int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 2, byte(i + 1)}) }
 
-func addrOf(host netip.Addr) string { return netip.AddrPortFrom(host, nodePort).String() }
+func addrOf(host netip.Addr) string { return netip.AddrPortFrom(host, simnet.Port).String() }
 
 // bootstrap starts the initial members.
 func (s *simulation) bootstrap() {
@@ -109,7 +110,7 @@ func (s *simulation) startWith(m *member, timing cluster.Timing) {
 		return
 	}
 	s.crash(m)
-	p := &process{simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.attach(m.host), discarded: make(chan struct{})}
+	p := &process{simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.Attach(m.host), discarded: make(chan struct{})}
 	started, err := node.Start(context.Background(), node.Config{
 		ID: m.id, DataDir: m.dir, Socket: p.endpoint, Peers: m.founders, Advertise: addrOf(m.host), CountFromOne: true,
 		Timing: timing, SnapshotEntries: snapshotEntries, SnapshotInterval: snapshotInterval, TrailingLogs: trailingLogs,
@@ -135,7 +136,7 @@ func (s *simulation) crash(m *member) {
 	if p == nil {
 		return
 	}
-	p.endpoint.kill()
+	p.endpoint.Kill()
 	// No file changes while all other goroutines are blocked.
 	synctest.Wait()
 	m.process, m.dir = nil, s.newDir()
@@ -157,13 +158,13 @@ func (s *simulation) stop(m *member) {
 	if err := m.Close(context.Background()); err != nil {
 		s.violated("%s does not shut down: %v", m.id, err)
 	}
-	m.endpoint.kill()
+	m.endpoint.Kill()
 	m.process = nil
 }
 
 func (m *member) running() bool { return m.process != nil && !m.exited() }
 
-func (p *process) exited() bool { return isClosed(p.endpoint.killed) }
+func (p *process) exited() bool { return p.endpoint.Killed() }
 
 // exitTime is how long a node with a faulty disk takes to exit.
 const exitTime = 50 * time.Millisecond
@@ -175,9 +176,9 @@ func (p *process) fatal(err error) {
 	}
 	if p.mayExit.Load() {
 		// The response to a failed append is still sent.
-		time.AfterFunc(exitTime, p.endpoint.kill)
+		time.AfterFunc(exitTime, p.endpoint.Kill)
 	} else {
-		p.endpoint.kill()
+		p.endpoint.Kill()
 	}
 	p.simulation.trace.printf("%s exits: %v", p.id, err)
 	// Any interrupted leadership transfer can leave Raft rejecting writes (its issue 696).

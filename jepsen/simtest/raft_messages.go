@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 )
 
 // kind is the type of a Raft message.
@@ -65,7 +67,7 @@ func (i *interceptors) drop(matches func(message) bool) (stop func()) {
 		if !matches(m) {
 			return nil
 		}
-		time.Sleep(maxLatency)
+		time.Sleep(simnet.MaxLatency)
 		return errLost
 	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -47,7 +48,7 @@ type Result struct {
 type simulation struct {
 	Options
 	dir        string
-	network    *network
+	network    *simnet.Network
 	messages   interceptors
 	invariants invariants
 	trace      trace
@@ -152,7 +153,7 @@ func watchClock(seconds *atomic.Int64, finished <-chan struct{}) {
 // run is the main goroutine of a run.
 func (s *simulation) run() {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.network, s.trace.began = newNetwork(), time.Now()
+	s.network, s.trace.began = simnet.New(), time.Now()
 	defer s.shutDown()
 	recorder, err := history.NewRecorder(filepath.Join(s.dir, history.File))
 	s.must(err)
@@ -160,7 +161,7 @@ func (s *simulation) run() {
 	defer s.checkHistory()
 
 	s.bootstrap()
-	s.operator = workload.NewClient("operator", s.dial(s.network.attach(operatorHost), impatient...), recorder)
+	s.operator = workload.NewClient("operator", s.dial(s.network.Attach(operatorHost), impatient...), recorder)
 	s.awaitRecovery("the start")
 	load, stop := context.WithTimeout(s.ctx, s.Duration)
 	defer stop()
@@ -282,4 +283,13 @@ func (s *simulation) await(limit time.Duration, done func() bool) bool {
 // between draws a duration.
 func between(random *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(random.Int64N(int64(most-least)))
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }

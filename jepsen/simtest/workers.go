@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -58,7 +59,7 @@ func drawPlan(random *rand.Rand) plan {
 // worker is a worker process across its restarts.
 type worker struct {
 	host     netip.Addr
-	endpoint *endpoint
+	endpoint *simnet.Endpoint
 	// shutDown begins a graceful shutdown, and stopped is closed at its end.
 	shutDown context.CancelFunc
 	stopped  chan struct{}
@@ -66,7 +67,7 @@ type worker struct {
 
 func (s *simulation) startWorker(w *worker) {
 	ctx, cancel := context.WithCancel(s.ctx)
-	endpoint, stopped := s.network.attach(w.host), make(chan struct{})
+	endpoint, stopped := s.network.Attach(w.host), make(chan struct{})
 	w.endpoint, w.shutDown, w.stopped = endpoint, cancel, stopped
 	started := work.NewWorker(s.dial(endpoint), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(5*time.Second),
 		work.WithSweepInterval(time.Minute), work.WithWorkerID(w.host.String()), work.WithLogger(slog.New(slog.DiscardHandler)))
@@ -74,7 +75,7 @@ func (s *simulation) startWorker(w *worker) {
 	work.Schedule(started, scheduleName, "@every "+tickInterval.String(), jobKind, plan{})
 	s.background.Go(func() {
 		defer close(stopped)
-		defer endpoint.kill()
+		defer endpoint.Kill()
 		err := started.Run(ctx)
 		if ctx.Err() == nil {
 			s.violated("the worker on %s exits unexpectedly: %v", w.host, err)

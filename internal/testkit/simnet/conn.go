@@ -1,4 +1,4 @@
-package simtest
+package simnet
 
 import (
 	"bytes"
@@ -16,9 +16,9 @@ import (
 // Its buffer is unbounded, so Write never blocks. TLS holds a mutex while it writes, and a
 // goroutine that waited for that mutex would stop the simulated clock.
 type conn struct {
-	owner *endpoint
+	owner *Endpoint
 	// link is the direction in which this end writes.
-	link link
+	link Link
 	port uint16
 	peer *conn
 
@@ -38,7 +38,7 @@ type segment struct {
 	due  time.Time
 }
 
-func newConn(owner *endpoint, l link, port uint16) *conn {
+func newConn(owner *Endpoint, l Link, port uint16) *conn {
 	c := &conn{owner: owner, link: l, port: port, changed: sync.NewCond(&owner.network.mu)}
 	c.alarm = time.AfterFunc(0, func() {
 		c.changed.L.Lock()
@@ -99,7 +99,7 @@ func (c *conn) Read(p []byte) (int, error) {
 			return 0, os.ErrDeadlineExceeded
 		}
 		var due time.Time
-		if len(c.incoming) > 0 && n.cuts[c.link.reversed()] == 0 {
+		if len(c.incoming) > 0 && n.cuts[c.link.Reversed()] == 0 {
 			due = c.incoming[0].due
 			if !now.Before(due) {
 				return c.take(p)
@@ -171,7 +171,7 @@ func (c *conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
 // LocalAddr implements [net.Conn].
 func (c *conn) LocalAddr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(c.link.from, c.port))
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(c.link.From, c.port))
 }
 
 // RemoteAddr implements [net.Conn].

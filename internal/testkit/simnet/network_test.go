@@ -1,11 +1,12 @@
 //go:build slow && !race
 
-package simtest
+package simnet
 
 import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
 	"testing"
@@ -15,18 +16,19 @@ import (
 
 // pair is a connection between two hosts.
 type pair struct {
-	*network
-	client, server   *endpoint
+	*Network
+	client, server   *Endpoint
 	dialed, accepted net.Conn
 	// up is the link from the client to the server.
-	up link
+	up Link
 }
 
 func connect(t *testing.T) pair {
-	n := newNetwork()
-	p := pair{network: n, client: n.attach(clientHost(0)), server: n.attach(nodeHost(0)), up: link{clientHost(0), nodeHost(0)}}
+	n := New()
+	client, server := netip.MustParseAddr("127.0.2.1"), netip.MustParseAddr("127.0.1.1")
+	p := pair{Network: n, client: n.Attach(client), server: n.Attach(server), up: Link{client, server}}
 	var err error
-	if p.dialed, err = p.client.DialContext(t.Context(), "tcp", addrOf(nodeHost(0))); err != nil {
+	if p.dialed, err = p.client.DialContext(t.Context(), "tcp", p.server.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
 	if p.accepted, err = p.server.Accept(); err != nil {
@@ -56,7 +58,7 @@ func expect(t *testing.T, c net.Conn, want string, wantErr error) {
 func TestNetwork_SlowLinkKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t)
-		p.slow(p.server.host, time.Second)
+		p.Slow(p.server.host, time.Second)
 		for _, letter := range "abcdefgh" {
 			send(t, p.dialed, string(letter))
 		}
@@ -68,7 +70,7 @@ func TestNetwork_SlowLinkKeepsOrder(t *testing.T) {
 func TestNetwork_CutHoldsBackOneDirection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t)
-		restore := p.cut(p.up)
+		restore := p.Cut(p.up)
 		send(t, p.dialed, "up")
 		send(t, p.accepted, "down")
 		expect(t, p.dialed, "down", os.ErrDeadlineExceeded)
@@ -82,7 +84,7 @@ func TestNetwork_ResetDropsBytesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t)
 		send(t, p.dialed, "lost")
-		p.reset(p.up)
+		p.Reset(p.up)
 		expect(t, p.accepted, "", syscall.ECONNRESET)
 		expect(t, p.dialed, "", syscall.ECONNRESET)
 	})
@@ -92,15 +94,15 @@ func TestNetwork_KilledProcessIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t)
 		send(t, p.accepted, "before")
-		p.server.kill()
+		p.server.Kill()
 		if _, err := io.WriteString(p.accepted, "after"); err == nil {
 			t.Error("a killed process can write")
 		}
 		expect(t, p.dialed, "before", syscall.ECONNRESET)
-		if _, err := p.client.DialContext(t.Context(), "tcp", addrOf(p.server.host)); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := p.client.DialContext(t.Context(), "tcp", p.server.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("dial to a killed process: %v", err)
 		}
-		if _, err := p.server.DialContext(t.Context(), "tcp", addrOf(p.client.host)); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := p.server.DialContext(t.Context(), "tcp", p.client.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("dial from a killed process: %v", err)
 		}
 	})

@@ -1,4 +1,6 @@
-package simtest
+// Package simnet is an in-memory network with faults, for tests in simulated time. A goroutine that
+// waits on a real socket would stop the simulated clock.
+package simnet
 
 import (
 	"context"
@@ -11,40 +13,42 @@ import (
 	"time"
 )
 
-// network connects hosts in memory. Like TCP, a connection delivers its bytes in order or breaks,
+// Network connects hosts in memory. Like TCP, a connection delivers its bytes in order or breaks,
 // and holds them back while its link is cut.
-type network struct {
+type Network struct {
 	mu        sync.Mutex
-	listeners map[netip.Addr]*endpoint
+	listeners map[netip.Addr]*Endpoint
 	conns     map[*conn]struct{}
 	// cuts counts the faults that cut each link, and delays holds the added latency of each host.
-	cuts   map[link]int
+	cuts   map[Link]int
 	delays map[netip.Addr]time.Duration
 	// restored is closed and replaced whenever a cut is removed.
 	restored chan struct{}
 	lastPort uint16
 }
 
-// link is one direction between two hosts.
-type link struct{ from, to netip.Addr }
+// Link is one direction between two hosts.
+type Link struct{ From, To netip.Addr }
 
-func (l link) reversed() link { return link{l.to, l.from} }
+// Reversed returns the opposite direction.
+func (l Link) Reversed() Link { return Link{l.To, l.From} }
 
 // The one-way latency of a healthy link.
-const minLatency, maxLatency = 100 * time.Microsecond, time.Millisecond
+const minLatency, MaxLatency = 100 * time.Microsecond, time.Millisecond
 
-// nodePort is the port of every listener.
-const nodePort = 1
+// Port is the port of every listener.
+const Port = 1
 
-func newNetwork() *network {
-	return &network{
-		listeners: make(map[netip.Addr]*endpoint), conns: make(map[*conn]struct{}),
-		cuts: make(map[link]int), delays: make(map[netip.Addr]time.Duration), restored: make(chan struct{}),
+// New returns a network without hosts.
+func New() *Network {
+	return &Network{
+		listeners: make(map[netip.Addr]*Endpoint), conns: make(map[*conn]struct{}),
+		cuts: make(map[Link]int), delays: make(map[netip.Addr]time.Duration), restored: make(chan struct{}),
 	}
 }
 
-// cut delays the traffic on links until restore is called.
-func (n *network) cut(links ...link) (restore func()) {
+// Cut delays the traffic on links until restore is called.
+func (n *Network) Cut(links ...Link) (restore func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range links {
@@ -64,8 +68,8 @@ func (n *network) cut(links ...link) (restore func()) {
 	}
 }
 
-// slow delays each write from or to a host by up to most, so that connections overtake each other.
-func (n *network) slow(host netip.Addr, most time.Duration) (restore func()) {
+// Slow delays each write from or to a host by up to most, so that connections overtake each other.
+func (n *Network) Slow(host netip.Addr, most time.Duration) (restore func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delays[host] += most
@@ -76,8 +80,8 @@ func (n *network) slow(host netip.Addr, most time.Duration) (restore func()) {
 	}
 }
 
-// reset breaks the connections over links, and drops the bytes in flight.
-func (n *network) reset(links ...link) {
+// Reset breaks the connections over links, and drops the bytes in flight.
+func (n *Network) Reset(links ...Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
@@ -90,30 +94,30 @@ func (n *network) reset(links ...link) {
 }
 
 // latency draws the delay of one write. n.mu must be held.
-func (n *network) latency(l link) time.Duration {
-	return minLatency + rand.N(maxLatency-minLatency+n.delays[l.from]+n.delays[l.to])
+func (n *Network) latency(l Link) time.Duration {
+	return minLatency + rand.N(MaxLatency-minLatency+n.delays[l.From]+n.delays[l.To])
 }
 
-// endpoint is one process's access to the network. It is a [net.Listener] that also dials.
-type endpoint struct {
-	network *network
+// Endpoint is one process's access to the network. It is a [net.Listener] that also dials.
+type Endpoint struct {
+	network *Network
 	host    netip.Addr
 	backlog chan net.Conn
-	// unlistened is closed by Close, and killed by kill.
+	// unlistened is closed by Close, and killed by Kill.
 	unlistened, killed chan struct{}
 }
 
-// attach returns the endpoint of a new process on a host.
-func (n *network) attach(host netip.Addr) *endpoint {
-	e := &endpoint{network: n, host: host, backlog: make(chan net.Conn, 128), unlistened: make(chan struct{}), killed: make(chan struct{})}
+// Attach returns the endpoint of a new process on a host.
+func (n *Network) Attach(host netip.Addr) *Endpoint {
+	e := &Endpoint{network: n, host: host, backlog: make(chan net.Conn, 128), unlistened: make(chan struct{}), killed: make(chan struct{})}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.listeners[host] = e
 	return e
 }
 
-// kill ends the process as far as others can tell: its connections break, and it gets no new ones.
-func (e *endpoint) kill() {
+// Kill ends the process as far as others can tell: its connections break, and it gets no new ones.
+func (e *Endpoint) Kill() {
 	e.network.mu.Lock()
 	defer e.network.mu.Unlock()
 	if isClosed(e.killed) {
@@ -128,8 +132,11 @@ func (e *endpoint) kill() {
 	}
 }
 
+// Killed reports whether Kill has been called.
+func (e *Endpoint) Killed() bool { return isClosed(e.killed) }
+
 // Accept implements [net.Listener].
-func (e *endpoint) Accept() (net.Conn, error) {
+func (e *Endpoint) Accept() (net.Conn, error) {
 	select {
 	case c := <-e.backlog:
 		return c, nil
@@ -139,7 +146,7 @@ func (e *endpoint) Accept() (net.Conn, error) {
 }
 
 // Close implements [net.Listener].
-func (e *endpoint) Close() error {
+func (e *Endpoint) Close() error {
 	e.network.mu.Lock()
 	defer e.network.mu.Unlock()
 	if !isClosed(e.unlistened) {
@@ -149,12 +156,12 @@ func (e *endpoint) Close() error {
 }
 
 // Addr implements [net.Listener].
-func (e *endpoint) Addr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(e.host, nodePort))
+func (e *Endpoint) Addr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(e.host, Port))
 }
 
 // DialContext connects to a listener. It waits while either direction is cut.
-func (e *endpoint) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
+func (e *Endpoint) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
 	target, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, err
@@ -174,11 +181,11 @@ func (e *endpoint) DialContext(ctx context.Context, _, addr string) (net.Conn, e
 }
 
 // connect makes one attempt. If the link is cut, it returns a channel to wait on instead.
-func (e *endpoint) connect(to netip.Addr) (_ net.Conn, restored <-chan struct{}, _ error) {
-	n, out := e.network, link{e.host, to}
+func (e *Endpoint) connect(to netip.Addr) (_ net.Conn, restored <-chan struct{}, _ error) {
+	n, out := e.network, Link{e.host, to}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.cuts[out] > 0 || n.cuts[out.reversed()] > 0 {
+	if n.cuts[out] > 0 || n.cuts[out.Reversed()] > 0 {
 		return nil, n.restored, nil
 	}
 	listener := n.listeners[to]
@@ -186,7 +193,7 @@ func (e *endpoint) connect(to netip.Addr) (_ net.Conn, restored <-chan struct{},
 		return nil, nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
 	n.lastPort++
-	dialed, accepted := newConn(e, out, n.lastPort), newConn(listener, out.reversed(), nodePort)
+	dialed, accepted := newConn(e, out, n.lastPort), newConn(listener, out.Reversed(), Port)
 	dialed.peer, accepted.peer = accepted, dialed
 	n.conns[dialed], n.conns[accepted] = struct{}{}, struct{}{}
 	listener.backlog <- accepted
