@@ -3,7 +3,29 @@
 // which also saves compiling it.
 package slowtest
 
-import "testing"
+import (
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// enabled comes from the binary's build information. With a constant in a tagged file, every
+// importer would be compiled twice: with the tag and without it.
+var enabled = slices.Contains(buildTags(), "slow")
+
+func buildTags() []string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		panic("slowtest: the binary has no build information")
+	}
+	for _, setting := range info.Settings {
+		if setting.Key == "-tags" {
+			return strings.Split(setting.Value, ",")
+		}
+	}
+	return nil
+}
 
 // Mark skips the test unless the build has the tag "slow".
 func Mark(t testing.TB) {

@@ -1,5 +1,0 @@
-//go:build slow
-
-package slowtest
-
-const enabled = true
