@@ -46,7 +46,7 @@ func (s *simulation) dial(from *simnet.Endpoint, options ...client.Option) *clie
 	s.must(err)
 	s.background.Go(func() {
 		select {
-		case <-from.killed:
+		case <-from.Killed():
 		case <-s.ctx.Done():
 		}
 		c.Close()

@@ -164,7 +164,7 @@ func (s *simulation) stop(m *member) {
 
 func (m *member) running() bool { return m.process != nil && !m.exited() }
 
-func (p *process) exited() bool { return p.endpoint.Killed() }
+func (p *process) exited() bool { return isClosed(p.endpoint.Killed()) }
 
 // exitTime is how long a node with a faulty disk takes to exit.
 const exitTime = 50 * time.Millisecond

@@ -132,8 +132,8 @@ func (e *Endpoint) Kill() {
 	}
 }
 
-// Killed reports whether Kill has been called.
-func (e *Endpoint) Killed() bool { return isClosed(e.killed) }
+// Killed returns a channel that Kill closes.
+func (e *Endpoint) Killed() <-chan struct{} { return e.killed }
 
 // Accept implements [net.Listener].
 func (e *Endpoint) Accept() (net.Conn, error) {
