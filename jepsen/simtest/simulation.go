@@ -9,16 +9,14 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -75,7 +73,7 @@ type simulation struct {
 	result Result
 }
 
-// Run performs one run. It replaces the boot clock, so no other test may run at the same time.
+// Run performs one run.
 func Run(t *testing.T, options Options) Result {
 	s := &simulation{
 		Options: options, random: rand.New(rand.NewPCG(options.Seed, 0)), result: Result{Counts: make(map[string]int)},
@@ -105,24 +103,12 @@ const frozenAfter = 3 * time.Minute
 
 // inBubble calls f in simulated time.
 func inBubble(t *testing.T, f func()) {
-	systemClock, realStart := bootclock.Now, time.Now()
-	bootclock.Now = func() time.Duration { return time.Since(realStart) }
-	defer func() { bootclock.Now = systemClock }()
-
 	var seconds atomic.Int64
 	finished := make(chan struct{})
 	defer close(finished)
 	go watchClock(&seconds, finished)
 
-	defer func() {
-		// A stuck leadership transfer leaks goroutines of Raft, which synctest reports with a panic.
-		if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "blocked goroutines remain") {
-			panic(r)
-		}
-	}()
-	synctest.Test(t, func(t *testing.T) {
-		// The bubble begins in the year 2000, but packages measure time from their initialization.
-		time.Sleep(time.Until(realStart.Add(time.Hour)))
+	simtime.Test(t, func(t *testing.T) {
 		go func() {
 			for retry.Sleep(t.Context(), time.Second) {
 				seconds.Add(1)

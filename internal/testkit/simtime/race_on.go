@@ -1,0 +1,6 @@
+//go:build race
+
+package simtime
+
+// Enabled reports whether [Test] simulates time.
+const Enabled = false
