@@ -8,7 +8,8 @@ import (
 )
 
 // TestConformance holds one node, with raft and files but without a network, to
-// the whole contract.
+// the whole contract. It runs in real time, because registrytest.Run has subtests. A stall cannot
+// depose the only voter.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)

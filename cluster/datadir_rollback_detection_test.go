@@ -90,8 +90,7 @@ func TestRollbackCheck_RejectsOldCopy(t *testing.T) {
 		{"of a node that started often since", false, 3, "has recorded start 4 of this node, but this directory is at start 2"},
 		{"of a node that has not started since", false, 0, "this directory ends at entry"},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
+		simulateSubtest(t, test.name, func(t *testing.T) {
 			c := newTestCluster(t, 3, quickRecords)
 			c.writeAndRecord()
 			leader := c.leader()
@@ -129,115 +128,119 @@ func TestRollbackCheck_RejectsOldCopy(t *testing.T) {
 // TestRollbackCheck_RejectsCopyFromBeforeMembershipChange uses a copy that knows only the old members, one of
 // which remains.
 func TestRollbackCheck_RejectsCopyFromBeforeMembershipChange(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, quickRecords)
-	c.writeAndRecord()
-	old := c.others(c.leader())
-	id, gone := old[0].config.ID, old[1].config.ID
-	c.stop(id)
-	copied := c.copyOf(id)
-	c.start(id, c.peers)
-	c.start("n4", nil)
-	if err := c.leader().AddMember(t.Context(), "n4", "mem-n4", false); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.leader().RemoveMember(t.Context(), gone, false); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-c.fatals; !errors.Is(err, ErrRemoved) {
-		t.Fatal(err)
-	}
-	c.stop(gone)
-	c.writeAndRecord()
-	c.stop(id)
-	c.putBack(id, copied)
-	c.mustRefuseCopy(id, "which used a different copy")
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, quickRecords)
+		c.writeAndRecord()
+		old := c.others(c.leader())
+		id, gone := old[0].config.ID, old[1].config.ID
+		c.stop(id)
+		copied := c.copyOf(id)
+		c.start(id, c.peers)
+		c.start("n4", nil)
+		if err := c.leader().AddMember(t.Context(), "n4", "mem-n4", false); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.leader().RemoveMember(t.Context(), gone, false); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-c.fatals; !errors.Is(err, ErrRemoved) {
+			t.Fatal(err)
+		}
+		c.stop(gone)
+		c.writeAndRecord()
+		c.stop(id)
+		c.putBack(id, copied)
+		c.mustRefuseCopy(id, "which used a different copy")
+	})
 }
 
 // TestRollbackCheck_DivergedMemberSharesNoRecord checks that a lagging or diverged member cannot stop a
 // healthy node.
 func TestRollbackCheck_DivergedMemberSharesNoRecord(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, quickRecords)
-	c.writeAndRecord()
-	n := c.leader()
-	other := c.others(n)[0]
-	_, _, instanceID := other.identity.Self()
-	records := func(at registry.Position) *recordedLog {
-		h := heard{instanceID: instanceID, greeting: greeting{Position: &at}}
-		n.identity.notePosition(other.config.ID, &h)
-		var g greeting
-		n.rollback.addRecords(&g, other.config.ID, instanceID)
-		return g.Recorded
-	}
-	at := n.rollback.position()
-	if got := records(at); got == nil || got.Start != other.rollback.start {
-		t.Errorf("a member that has the position tells %+v, want start %d", got, other.rollback.start)
-	}
-	for name, at := range map[string]registry.Position{
-		"a later write": {Revision: at.Revision + 1, Word: at.Word}, "another takeover": {Revision: at.Revision, Word: at.Word + 1}, "format 1": {Revision: at.Revision, Word: 0},
-	} {
-		if got := records(at); got != nil {
-			t.Errorf("%s: it tells %+v", name, got)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, quickRecords)
+		c.writeAndRecord()
+		n := c.leader()
+		other := c.others(n)[0]
+		_, _, instanceID := other.identity.Self()
+		records := func(at registry.Position) *recordedLog {
+			h := heard{instanceID: instanceID, greeting: greeting{Position: &at}}
+			n.identity.notePosition(other.config.ID, &h)
+			var g greeting
+			n.rollback.addRecords(&g, other.config.ID, instanceID)
+			return g.Recorded
 		}
-	}
+		at := n.rollback.position()
+		if got := records(at); got == nil || got.Start != other.rollback.start {
+			t.Errorf("a member that has the position tells %+v, want start %d", got, other.rollback.start)
+		}
+		for name, at := range map[string]registry.Position{
+			"a later write": {Revision: at.Revision + 1, Word: at.Word}, "another takeover": {Revision: at.Revision, Word: at.Word + 1}, "format 1": {Revision: at.Revision, Word: 0},
+		} {
+			if got := records(at); got != nil {
+				t.Errorf("%s: it tells %+v", name, got)
+			}
+		}
+	})
 }
 
 // TestRollbackCheck_AcceptsHealthyDirectories starts nodes again and again, also all at once, before
 // and after a snapshot took the place of the log, and with records that were lost.
 func TestRollbackCheck_AcceptsHealthyDirectories(t *testing.T) {
 	slowtest.Mark(t)
-	t.Parallel()
-	c := newTestCluster(t, 3, func(config *Config) {
-		quickRecords(config)
-		config.TrailingLogs = 1
-	})
-	ids := []string{"n1", "n2", "n3"}
-	for round := range 4 {
-		c.register(newID())
-		if round%2 == 0 {
-			c.writeAndRecord()
-		}
-		if round == 2 {
-			for _, id := range ids {
-				if err := c.node(id).TakeSnapshot(t.Context()); err != nil {
-					t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, func(config *Config) {
+			quickRecords(config)
+			config.TrailingLogs = 1
+		})
+		ids := []string{"n1", "n2", "n3"}
+		for round := range 4 {
+			c.register(newID())
+			if round%2 == 0 {
+				c.writeAndRecord()
+			}
+			if round == 2 {
+				for _, id := range ids {
+					if err := c.node(id).TakeSnapshot(t.Context()); err != nil {
+						t.Fatal(err)
+					}
 				}
 			}
+			for _, id := range ids {
+				c.stop(id)
+			}
+			for _, id := range ids {
+				c.start(id, c.peers)
+			}
+			for _, id := range ids {
+				c.register(newID())
+				c.stop(id)
+				c.register(newID())
+				c.start(id, c.peers)
+			}
 		}
+		c.writeAndRecord()
 		for _, id := range ids {
-			c.stop(id)
+			if n := c.node(id); n.rollback.start.Count() < 2 {
+				t.Errorf("%s has only counted %d starts", id, n.rollback.start.Count())
+			}
 		}
-		for _, id := range ids {
-			c.start(id, c.peers)
-		}
-		for _, id := range ids {
-			c.register(newID())
-			c.stop(id)
-			c.register(newID())
-			c.start(id, c.peers)
-		}
-	}
-	c.writeAndRecord()
-	for _, id := range ids {
-		if n := c.node(id); n.rollback.start.Count() < 2 {
-			t.Errorf("%s has only counted %d starts", id, n.rollback.start.Count())
-		}
-	}
+	})
 }
 
 // TestRecorder_IdleClusterWritesNothing checks that records do not trigger more records.
 func TestRecorder_IdleClusterWritesNothing(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, quickRecords)
-	c.writeAndRecord()
-	c.stop(c.others(c.leader())[0].config.ID) // who is away is asked again and again
-	c.writeAndRecord()
-	last := uint64(0)
-	c.eventually("nothing is written for twenty rounds", func() bool {
-		before := last
-		last = c.leader().raft.LastIndex()
-		time.Sleep(20 * c.leader().config.record)
-		return last == before
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, quickRecords)
+		c.writeAndRecord()
+		c.stop(c.others(c.leader())[0].config.ID) // who is away is asked again and again
+		c.writeAndRecord()
+		last := uint64(0)
+		c.eventually("nothing is written for twenty rounds", func() bool {
+			before := last
+			last = c.leader().raft.LastIndex()
+			time.Sleep(20 * c.leader().config.record)
+			return last == before
+		})
 	})
 }

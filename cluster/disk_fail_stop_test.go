@@ -99,7 +99,7 @@ func TestDiskFailure_StopsAllWrites(t *testing.T) {
 		{"the term of a node that is asked for its vote", term, "write of the term or the vote failed", false},
 		{"the vote", "vote", "write of the term or the vote failed", false},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		simulateSubtest(t, test.name, func(t *testing.T) {
 			c, store := failing(t, 3)
 			leader := c.leader()
 			mustRegister(t, leader, "before")
@@ -154,45 +154,47 @@ func TestDiskFailure_StopsAllWrites(t *testing.T) {
 // TestDiskFailure_FailedTruncationStopsAcknowledgments fails the leader's disk during log compaction. The
 // node remains the leader until the application stops it.
 func TestDiskFailure_FailedTruncationStopsAcknowledgments(t *testing.T) {
-	t.Parallel()
-	c, store := failing(t, 3)
-	leader := c.leader()
-	id := leader.config.ID
-	for i := range 5 {
-		mustRegister(t, leader, fmt.Sprint("before", i))
-	}
-	store(id).fail("removal")
-	if err := leader.TakeSnapshot(t.Context()); err == nil {
-		t.Error("the log was cut on a disk that had failed")
-	}
-	mustBeFatal(c, "truncation of the log store failed")
-	if _, err := leader.RegisterProcess(short(t), registration("after")); err == nil || registry.IsDefinite(err) {
-		t.Errorf("written after the disk had failed: %v", err)
-	}
-	if after := store(id).after; len(after) > 0 {
-		t.Errorf("%s wrote after its disk had failed: %v", id, after)
-	}
-	c.stop(id)
-	c.register("again")
+	simulate(t, func(t *testing.T) {
+		c, store := failing(t, 3)
+		leader := c.leader()
+		id := leader.config.ID
+		for i := range 5 {
+			mustRegister(t, leader, fmt.Sprint("before", i))
+		}
+		store(id).fail("removal")
+		if err := leader.TakeSnapshot(t.Context()); err == nil {
+			t.Error("the log was cut on a disk that had failed")
+		}
+		mustBeFatal(c, "truncation of the log store failed")
+		if _, err := leader.RegisterProcess(short(t), registration("after")); err == nil || registry.IsDefinite(err) {
+			t.Errorf("written after the disk had failed: %v", err)
+		}
+		if after := store(id).after; len(after) > 0 {
+			t.Errorf("%s wrote after its disk had failed: %v", id, after)
+		}
+		c.stop(id)
+		c.register("again")
+	})
 }
 
 func TestDiskFailure_UnwritableTermPreventsStart(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1, nil)
-	c.leader()
-	c.stop("n1")
-	c.change = func(config *Config) {
-		broken := &failingStore{store: config.Storage.store}
-		broken.fail(term)
-		config.Storage.store, config.Storage.LogStore = broken, broken
-	}
-	n, err := c.open("n1", c.peers)
-	if n != nil || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "repair it") {
-		t.Fatalf("%v, %v", n, err)
-	}
-	c.change = nil
-	c.start("n1", c.peers)
-	c.leader()
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, nil)
+		c.leader()
+		c.stop("n1")
+		c.change = func(config *Config) {
+			broken := &failingStore{store: config.Storage.store}
+			broken.fail(term)
+			config.Storage.store, config.Storage.LogStore = broken, broken
+		}
+		n, err := c.open("n1", c.peers)
+		if n != nil || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "repair it") {
+			t.Fatalf("%v, %v", n, err)
+		}
+		c.change = nil
+		c.start("n1", c.peers)
+		c.leader()
+	})
 }
 
 // TestParallelAppend_ResponseWaitsForLeaderDisk stalls the leader's disk. The followers still
@@ -200,7 +202,7 @@ func TestDiskFailure_UnwritableTermPreventsStart(t *testing.T) {
 func TestParallelAppend_ResponseWaitsForLeaderDisk(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
-		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
+		simulateSubtest(t, fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
 			stores := make(map[string]*blockingStore)
 			c := newTestCluster(t, nodes, func(config *Config) {
 				noRecords(config)
@@ -250,25 +252,26 @@ func TestParallelAppend_ResponseWaitsForLeaderDisk(t *testing.T) {
 }
 
 func TestParallelAppend_EligibleEntries(t *testing.T) {
-	t.Parallel()
-	command, members := []*raft.Log{{Type: raft.LogCommand}}, []*raft.Log{{Type: raft.LogCommand}, {Type: raft.LogConfiguration}}
-	three := newTestCluster(t, 3, steady)
-	leader, alone := three.leader(), newTestCluster(t, 1, nil).leader()
-	for _, test := range []struct {
-		name  string
-		node  *Node
-		logs  []*raft.Log
-		ahead bool
-	}{
-		{"commands of a leader", leader, command, true},
-		{"a change of members", leader, members, false},
-		{"commands of the only voter", alone, command, false},
-		{"what a follower gets", three.others(leader)[0], command, false},
-	} {
-		if got := test.node.leader.sendsAhead(test.logs); got != test.ahead {
-			t.Errorf("%s: %v, want %v", test.name, got, test.ahead)
+	simulate(t, func(t *testing.T) {
+		command, members := []*raft.Log{{Type: raft.LogCommand}}, []*raft.Log{{Type: raft.LogCommand}, {Type: raft.LogConfiguration}}
+		three := newTestCluster(t, 3, steady)
+		leader, alone := three.leader(), newTestCluster(t, 1, nil).leader()
+		for _, test := range []struct {
+			name  string
+			node  *Node
+			logs  []*raft.Log
+			ahead bool
+		}{
+			{"commands of a leader", leader, command, true},
+			{"a change of members", leader, members, false},
+			{"commands of the only voter", alone, command, false},
+			{"what a follower gets", three.others(leader)[0], command, false},
+		} {
+			if got := test.node.leader.sendsAhead(test.logs); got != test.ahead {
+				t.Errorf("%s: %v, want %v", test.name, got, test.ahead)
+			}
 		}
-	}
+	})
 }
 
 // TestParallelAppend_EntryInFlightIsReadable makes Raft read an entry that is not on the leader's disk

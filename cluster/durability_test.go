@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -33,76 +34,79 @@ func (s *unevenStore) StoreLogs(logs []*raft.Log) error {
 // nodes are cut off, hand over, and cut their logs behind snapshots.
 func TestCommit_IsDurableOnMajority(t *testing.T) {
 	slowtest.Mark(t)
-	const length = 5 * time.Second
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
-	stores := make(map[string]*unevenStore)
-	c := newTestCluster(t, 3, func(config *Config) {
-		noRecords(config)
-		stores[config.ID] = &unevenStore{LogStore: config.Storage.LogStore, random: rand.New(rand.NewPCG(seed, uint64(len(stores)))), most: 6 * time.Millisecond}
-		config.Storage.LogStore = stores[config.ID]
-		// More than one request holds, as always: raft 1.7.3 cannot go back to a snapshot
-		// from entries behind it, which it was sent before its answer was lost.
-		config.TrailingLogs = 4 * maxAppendEntries
-		config.Limits.Installs = 1000
-	})
-	c.leader()
+	simtime.Test(t, func(t *testing.T) {
+		const length = 5 * time.Second
+		seed := rand.Uint64()
+		t.Logf("seed %d", seed)
+		random := rand.New(rand.NewPCG(seed, 0))
+		stores := make(map[string]*unevenStore)
+		c := newTestCluster(t, 3, func(config *Config) {
+			noRecords(config)
+			stores[config.ID] = &unevenStore{LogStore: config.Storage.LogStore, random: rand.New(rand.NewPCG(seed, uint64(len(stores)))), most: 6 * time.Millisecond}
+			config.Storage.LogStore = stores[config.ID]
+			// More than one request holds, as always: raft 1.7.3 cannot go back to a snapshot
+			// from entries behind it, which it was sent before its answer was lost.
+			config.TrailingLogs = 4 * maxAppendEntries
+			config.Limits.Installs = 1000
+		})
+		c.leader()
 
-	end := time.Now().Add(length)
-	var acked sync.Map
-	var working sync.WaitGroup
-	for worker := range 3 {
-		working.Go(func() {
-			for i := 0; time.Now().Before(end); i++ {
-				id := fmt.Sprintf("p%d-%d", worker, i)
-				if _, err := c.node(c.peers[i%3].ID).RegisterProcess(short(t), registration(id)); err == nil {
-					acked.Store(id, true)
+		end := time.Now().Add(length)
+		var acked sync.Map
+		var working sync.WaitGroup
+		for worker := range 3 {
+			working.Go(func() {
+				for i := 0; time.Now().Before(end); i++ {
+					id := fmt.Sprintf("p%d-%d", worker, i)
+					if _, err := c.node(c.peers[i%3].ID).RegisterProcess(short(t), registration(id)); err == nil {
+						acked.Store(id, true)
+					}
+					time.Sleep(100 * time.Microsecond) // a rejection takes no simulated time
 				}
+			})
+		}
+		working.Go(func() {
+			for time.Now().Before(end) {
+				for _, peer := range c.peers {
+					checkMajority(t, c, stores, c.node(peer.ID))
+				}
+				time.Sleep(time.Millisecond)
 			}
 		})
-	}
-	working.Go(func() {
 		for time.Now().Before(end) {
-			for _, peer := range c.peers {
-				checkMajority(t, c, stores, c.node(peer.ID))
+			id := c.peers[random.IntN(3)].ID
+			switch random.IntN(3) {
+			case 0:
+				c.partition(id)
+				time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
+				c.heal(id)
+			case 1:
+				_, _ = c.node(id).HandOver(short(t)) // it may not lead
+			case 2:
+				_ = c.node(id).TakeSnapshot(short(t)) // there may be nothing new
 			}
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
+		}
+		working.Wait()
+
+		leader := c.leader()
+		mustRegister(t, leader, "last")
+		count := 0
+		for _, peer := range c.peers {
+			n := c.node(peer.ID)
+			c.eventually("all have applied the same", func() bool { return n.replica.applied.Load() >= leader.replica.applied.Load() })
+			acked.Range(func(id, _ any) bool {
+				count++
+				if _, err := n.GetProcess(registry.WithReadLevel(t.Context(), registry.Stale), id.(string)); err != nil {
+					t.Errorf("%s lacks what was acknowledged: %v", peer.ID, err)
+				}
+				return !t.Failed()
+			})
+		}
+		if count == 0 {
+			t.Error("nothing was written")
 		}
 	})
-	for time.Now().Before(end) {
-		id := c.peers[random.IntN(3)].ID
-		switch random.IntN(3) {
-		case 0:
-			c.partition(id)
-			time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
-			c.heal(id)
-		case 1:
-			_, _ = c.node(id).HandOver(short(t)) // it may not lead
-		case 2:
-			_ = c.node(id).TakeSnapshot(short(t)) // there may be nothing new
-		}
-		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
-	}
-	working.Wait()
-
-	leader := c.leader()
-	mustRegister(t, leader, "last")
-	count := 0
-	for _, peer := range c.peers {
-		n := c.node(peer.ID)
-		c.eventually("all have applied the same", func() bool { return n.replica.applied.Load() >= leader.replica.applied.Load() })
-		acked.Range(func(id, _ any) bool {
-			count++
-			if _, err := n.GetProcess(registry.WithReadLevel(t.Context(), registry.Stale), id.(string)); err != nil {
-				t.Errorf("%s lacks what was acknowledged: %v", peer.ID, err)
-			}
-			return !t.Failed()
-		})
-	}
-	if count == 0 {
-		t.Error("nothing was written")
-	}
 }
 
 // checkMajority looks whether what a node takes for committed is on its own disk and on

@@ -15,10 +15,22 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func TestMain(m *testing.M) { os.Exit(paralleltest.Main(m)) }
+
+// simulate runs a parallel test in simulated time, so that a stall of the machine deposes no leader.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	simtime.Test(t, test)
+}
+
+// simulateSubtest is t.Run with simulate. A test that is already in simulated time cannot have subtests.
+func simulateSubtest(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { simulate(t, test) })
+}
 
 // patience bounds every wait: far more than anything takes.
 const patience = 30 * time.Second

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -228,46 +229,48 @@ func testSeed(t *testing.T) *rand.Rand {
 // leadership rotates among nodes whose wall clocks are an hour apart.
 func TestLeaderClock_SkewAndLeaderChanges(t *testing.T) {
 	slowtest.Mark(t)
-	const ttlMs, rounds, stepsPerRound = 20_000, 9, 12
-	random := testSeed(t)
-	c := newTimeCluster(t, 3)
-	leader := c.leader()
-	for _, id := range []string{"renewed", "left"} {
-		mustRegister(t, leader, id)
-	}
-	renewed, _, _ := c.claim(leader, "renewed", "a", ttlMs)
-	left, _, _ := c.claim(leader, "left", "a", ttlMs)
-	after := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}
-	takenOver, led := 0, make(map[string]int)
-	for round := range rounds {
-		led[leader.config.ID]++
-		for step := range stepsPerRound {
-			d, before := random.Uint64N(4000), c.last.LeaseTimeMs
-			c.pass(d)
-			c.tick(leader)
-			if moved := c.last.LeaseTimeMs - before; moved != min(d, 2000) {
-				t.Fatalf("%d ms have passed, and lease time moved by %d ms under %s", d, moved, leader.config.ID)
-			}
-			if c.contend(leader, renewed, ttlMs) != nil {
-				t.Fatal("a lease that is renewed was lost")
-			}
-			if taken := c.contend(leader, left, ttlMs); taken != nil {
-				left = taken
-				takenOver++
-			}
-			renewed = c.renew(leader, renewed, ttlMs)
-			c.record(leader, fmt.Sprintf("p-%d-%d", round, step))
+	simtime.Test(t, func(t *testing.T) {
+		const ttlMs, rounds, stepsPerRound = 20_000, 9, 12
+		random := testSeed(t)
+		c := newTimeCluster(t, 3)
+		leader := c.leader()
+		for _, id := range []string{"renewed", "left"} {
+			mustRegister(t, leader, id)
 		}
-		leader = c.move(leader, after[leader.config.ID], round%3 == 2, random.Uint64N(10*hourMs))
-	}
-	if takenOver < rounds*stepsPerRound*2000/ttlMs/4 {
-		t.Errorf("the lease that nobody renews ended %d times only", takenOver)
-	}
-	for id := range c.clocks {
-		if led[id] == 0 {
-			t.Errorf("%s never led: %v", id, led)
+		renewed, _, _ := c.claim(leader, "renewed", "a", ttlMs)
+		left, _, _ := c.claim(leader, "left", "a", ttlMs)
+		after := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}
+		takenOver, led := 0, make(map[string]int)
+		for round := range rounds {
+			led[leader.config.ID]++
+			for step := range stepsPerRound {
+				d, before := random.Uint64N(4000), c.last.LeaseTimeMs
+				c.pass(d)
+				c.tick(leader)
+				if moved := c.last.LeaseTimeMs - before; moved != min(d, 2000) {
+					t.Fatalf("%d ms have passed, and lease time moved by %d ms under %s", d, moved, leader.config.ID)
+				}
+				if c.contend(leader, renewed, ttlMs) != nil {
+					t.Fatal("a lease that is renewed was lost")
+				}
+				if taken := c.contend(leader, left, ttlMs); taken != nil {
+					left = taken
+					takenOver++
+				}
+				renewed = c.renew(leader, renewed, ttlMs)
+				c.record(leader, fmt.Sprintf("p-%d-%d", round, step))
+			}
+			leader = c.move(leader, after[leader.config.ID], round%3 == 2, random.Uint64N(10*hourMs))
 		}
-	}
+		if takenOver < rounds*stepsPerRound*2000/ttlMs/4 {
+			t.Errorf("the lease that nobody renews ended %d times only", takenOver)
+		}
+		for id := range c.clocks {
+			if led[id] == 0 {
+				t.Errorf("%s never led: %v", id, led)
+			}
+		}
+	})
 }
 
 // record writes records that carry times, and checks that time never goes backwards.
@@ -298,18 +301,20 @@ func (c *timeCluster) record(n *Node, id string) {
 }
 
 func TestLeaderClock_BootClockStallsOrJumps(t *testing.T) {
-	const ttlMs = 10_000
-	c := newTimeCluster(t, 1)
-	n := c.leader()
-	clock := c.clocks["n1"]
-	mustRegister(t, n, "p")
-	lease, _, _ := c.claim(n, "p", "a", ttlMs)
-	advance := func() uint64 {
-		before := c.last.LeaseTimeMs
-		c.tick(n)
-		return c.last.LeaseTimeMs - before
-	}
-	t.Run("a clock that stands still ends nothing, whatever the wall says", func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		const ttlMs = 10_000
+		c := newTimeCluster(t, 1)
+		n := c.leader()
+		clock := c.clocks["n1"]
+		mustRegister(t, n, "p")
+		lease, _, _ := c.claim(n, "p", "a", ttlMs)
+		advance := func() uint64 {
+			before := c.last.LeaseTimeMs
+			c.tick(n)
+			return c.last.LeaseTimeMs - before
+		}
+
+		// A clock that stands still ends nothing, whatever the wall says.
 		for range 20 {
 			clock.add(hourMs, 0)
 			c.passedMs += hourMs
@@ -320,14 +325,14 @@ func TestLeaderClock_BootClockStallsOrJumps(t *testing.T) {
 		if c.contend(n, lease, ttlMs) != nil {
 			t.Fatal("the lease ended")
 		}
-	})
-	t.Run("a jump ahead adds two seconds", func(t *testing.T) {
+
+		// A jump ahead adds two seconds.
 		c.pass(5 * hourMs)
 		if moved := advance(); moved != 2000 {
 			t.Fatalf("lease time moved by %d ms", moved)
 		}
-	})
-	t.Run("a jump back adds nothing, and time goes on from there", func(t *testing.T) {
+
+		// A jump back adds nothing, and time goes on from there.
 		clock.add(-hourMs, -hourMs)
 		if moved := advance(); moved != 0 {
 			t.Fatalf("lease time moved by %d ms", moved)
@@ -336,8 +341,8 @@ func TestLeaderClock_BootClockStallsOrJumps(t *testing.T) {
 		if moved := advance(); moved != 1500 {
 			t.Fatalf("lease time moved by %d ms, 1500 ms have passed", moved)
 		}
-	})
-	t.Run("a lease that nobody renews ends", func(t *testing.T) {
+
+		// A lease that nobody renews ends.
 		for range ttlMs / 1000 {
 			c.pass(1000)
 			if c.contend(n, lease, ttlMs) != nil {
@@ -350,73 +355,74 @@ func TestLeaderClock_BootClockStallsOrJumps(t *testing.T) {
 
 // TestUpkeep_TicksWhileLeaseIsLive has the proposer write ticks on its own.
 func TestUpkeep_TicksWhileLeaseIsLive(t *testing.T) {
-	t.Parallel()
-	const ttlMs, stepMs = 100_000, 1000
-	clock := &fakeClock{wall: 1_700_000_000_000}
-	c := newTestCluster(t, 1, func(config *Config) {
-		noRecords(config) // a record of the members' logs, written once a second, would count as a tick
-		config.Clock = clock
-		config.tick = 2 * time.Millisecond
-	})
-	n := c.leader()
-	mustRegister(t, n, "p")
-	owner := registry.LeaseOwnerIdentity{OwnerID: "a", IncarnationID: "a"}
-	claim := func() registry.ProcessLease {
-		answer, err := n.ClaimProcessLease(t.Context(), "p", owner, ttlMs)
-		if err != nil || answer.Acquired == nil {
-			t.Fatalf("%+v, %v", answer, err)
+	simulate(t, func(t *testing.T) {
+		const ttlMs, stepMs = 100_000, 1000
+		clock := &fakeClock{wall: 1_700_000_000_000}
+		c := newTestCluster(t, 1, func(config *Config) {
+			noRecords(config) // a record of the members' logs, written once a second, would count as a tick
+			config.Clock = clock
+			config.tick = 2 * time.Millisecond
+		})
+		n := c.leader()
+		mustRegister(t, n, "p")
+		owner := registry.LeaseOwnerIdentity{OwnerID: "a", IncarnationID: "a"}
+		claim := func() registry.ProcessLease {
+			answer, err := n.ClaimProcessLease(t.Context(), "p", owner, ttlMs)
+			if err != nil || answer.Acquired == nil {
+				t.Fatalf("%+v, %v", answer, err)
+			}
+			return *answer.Acquired
 		}
-		return *answer.Acquired
-	}
-	index := func() uint64 { return n.raft.LastIndex() }
-	lease := claim()
-	// The clock stands still, so the lease lives on and ticks go on.
-	before, begin := index(), time.Now()
-	c.eventually("ticks are written while a lease lives", func() bool { return index() >= before+30 })
-	tookForTicks := time.Since(begin)
-	quiet := func(what string) {
-		t.Helper()
-		// A tick may be on its way.
-		if err := n.Read(t.Context(), func(fsm.View) {}); err != nil {
+		index := func() uint64 { return n.raft.LastIndex() }
+		lease := claim()
+		// The clock stands still, so the lease lives on and ticks go on.
+		before, begin := index(), time.Now()
+		c.eventually("ticks are written while a lease lives", func() bool { return index() >= before+30 })
+		tookForTicks := time.Since(begin)
+		quiet := func(what string) {
+			t.Helper()
+			// A tick may be on its way.
+			if err := n.Read(t.Context(), func(fsm.View) {}); err != nil {
+				t.Fatal(err)
+			}
+			before := index()
+			idle(t.Context(), 2*tookForTicks)
+			if index() != before {
+				t.Errorf("%s: %d entries were written in %v, 30 ticks took %v", what, index()-before, 2*tookForTicks, tookForTicks)
+			}
+		}
+		if err := n.CompleteProcessLease(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: lease.LeaseToken}); err != nil {
 			t.Fatal(err)
 		}
-		before := index()
-		idle(t.Context(), 2*tookForTicks)
-		if index() != before {
-			t.Errorf("%s: %d entries were written in %v, 30 ticks took %v", what, index()-before, 2*tookForTicks, tookForTicks)
+		quiet("after the release")
+		// Now every entry takes a second of the boot clock.
+		idleIndex := index()
+		clock.mu.Lock()
+		clock.elapsed = func() uint64 { return (index() - idleIndex) * stepMs }
+		clock.mu.Unlock()
+		before = idleIndex + 1 // the claim's own index, which ticks may have passed when it returns
+		claim()
+		c.eventually("the lease has ended by itself", func() bool {
+			live := true
+			n.replica.machine.Read(func(v fsm.View) { live, _ = v.NeedsTime() })
+			return !live
+		})
+		if entries := index() - before; entries < ttlMs/stepMs-1 || entries > ttlMs/stepMs+2 {
+			t.Errorf("the lease of %d ms ended after %d entries of %d ms", ttlMs, entries, stepMs)
 		}
-	}
-	if err := n.CompleteProcessLease(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: lease.LeaseToken}); err != nil {
-		t.Fatal(err)
-	}
-	quiet("after the release")
-	// Now every entry takes a second of the boot clock.
-	idleIndex := index()
-	clock.mu.Lock()
-	clock.elapsed = func() uint64 { return (index() - idleIndex) * stepMs }
-	clock.mu.Unlock()
-	before = idleIndex + 1 // the claim's own index, which ticks may have passed when it returns
-	claim()
-	c.eventually("the lease has ended by itself", func() bool {
-		live := true
-		n.replica.machine.Read(func(v fsm.View) { live, _ = v.NeedsTime() })
-		return !live
+		quiet("after the end of the lease")
+		far := registration("far")
+		far.NotBefore.AtMs = n.replica.position().ClockMs + registry.MaxDelayMs
+		if _, err := n.RegisterProcess(t.Context(), far); err != nil {
+			t.Fatal(err)
+		}
+		before, begin = index(), time.Now()
+		idle(t.Context(), 2*tookForTicks)
+		entries := index() - before
+		if most := uint64(time.Since(begin)/(farTicks*n.config.tick)) + 1; entries > most {
+			t.Errorf("while a process waits for a far time %d entries were written, want %d at most", entries, most)
+		}
 	})
-	if entries := index() - before; entries < ttlMs/stepMs-1 || entries > ttlMs/stepMs+2 {
-		t.Errorf("the lease of %d ms ended after %d entries of %d ms", ttlMs, entries, stepMs)
-	}
-	quiet("after the end of the lease")
-	far := registration("far")
-	far.NotBefore.AtMs = n.replica.position().ClockMs + registry.MaxDelayMs
-	if _, err := n.RegisterProcess(t.Context(), far); err != nil {
-		t.Fatal(err)
-	}
-	before, begin = index(), time.Now()
-	idle(t.Context(), 2*tookForTicks)
-	entries := index() - before
-	if most := uint64(time.Since(begin)/(farTicks*n.config.tick)) + 1; entries > most {
-		t.Errorf("while a process waits for a far time %d entries were written, want %d at most", entries, most)
-	}
 }
 
 // idle waits, as nothing else tells that nothing happens.

@@ -52,66 +52,68 @@ func TestLogSizes_TrackTrailingBytes(t *testing.T) {
 // TestCompaction_LimitsTrailingBytes writes entries of 100 KiB, for which the byte limit is
 // far stricter than the limit on entries.
 func TestCompaction_LimitsTrailingBytes(t *testing.T) {
-	t.Parallel()
-	const entryBytes, limit, count = 100 << 10, 10 << 20, 400
-	c := newTestCluster(t, 1, func(config *Config) {
-		config.Limits.TrailingBytes = limit
-		// This determines the watchdog's polling interval.
-		config.Limits.Append = 40 * time.Second
-	})
-	n := c.leader()
-	mustRegister(t, n, "p")
-	payload := registry.JSON(fmt.Sprintf("%q", bytes.Repeat([]byte("x"), entryBytes)))
-	for range count {
-		if _, err := n.AppendEvent(t.Context(), "p", registry.ProcessEventAppendRequest{EventType: "note", Payload: payload}, nil); err != nil {
+	simulate(t, func(t *testing.T) {
+		const entryBytes, limit, count = 100 << 10, 10 << 20, 400
+		c := newTestCluster(t, 1, func(config *Config) {
+			config.Limits.TrailingBytes = limit
+			// This determines the watchdog's polling interval.
+			config.Limits.Append = 40 * time.Second
+		})
+		n := c.leader()
+		mustRegister(t, n, "p")
+		payload := registry.JSON(fmt.Sprintf("%q", bytes.Repeat([]byte("x"), entryBytes)))
+		for range count {
+			if _, err := n.AppendEvent(t.Context(), "p", registry.ProcessEventAppendRequest{EventType: "note", Payload: payload}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.eventually("raft knows the bound", func() bool { return n.raft.ReloadableConfig().TrailingLogs == n.snapshots.trailing() })
+		if err := n.TakeSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	c.eventually("raft knows the bound", func() bool { return n.raft.ReloadableConfig().TrailingLogs == n.snapshots.trailing() })
-	if err := n.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	first, err := n.config.Storage.LogStore.FirstIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	last, err := n.config.Storage.LogStore.LastIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if kept := last - first + 1; kept > 2*limit/entryBytes || kept < limit/entryBytes/4 {
-		t.Errorf("%d entries of %d KiB stay behind the snapshot, %d MiB may", kept, entryBytes>>10, limit>>20)
-	}
+		first, err := n.config.Storage.LogStore.FirstIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		last, err := n.config.Storage.LogStore.LastIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if kept := last - first + 1; kept > 2*limit/entryBytes || kept < limit/entryBytes/4 {
+			t.Errorf("%d entries of %d KiB stay behind the snapshot, %d MiB may", kept, entryBytes>>10, limit>>20)
+		}
+	})
 }
 
 // TestCompaction_IdleFollowerDoesNotRewriteSnapshot counts the snapshots of a follower
 // whose log was emptied by installing the leader's snapshot.
 func TestCompaction_IdleFollowerDoesNotRewriteSnapshot(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, func(config *Config) {
-		config.TrailingLogs, config.SnapshotEntries, config.SnapshotInterval = 1, 8, 10*time.Millisecond
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, func(config *Config) {
+			config.TrailingLogs, config.SnapshotEntries, config.SnapshotInterval = 1, 8, 10*time.Millisecond
+		})
+		leader := c.leader()
+		id := c.others(leader)[0].config.ID
+		c.stop(id)
+		for i := range 8 {
+			mustRegister(t, leader, fmt.Sprint("p", i))
+		}
+		if err := leader.TakeSnapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		follower := c.start(id, c.peers)
+		c.eventually("it has caught up", func() bool { return follower.replica.applied.Load() >= leader.replica.applied.Load() })
+		snapshots := follower.config.Storage.snapshots
+		got := snapshots.Newest()
+		time.Sleep(200 * time.Millisecond) // ten looks or more
+		if now := snapshots.Newest(); now != got {
+			t.Errorf("it got the snapshot %s, and wrote %s while nothing happened", got, now)
+		}
+		for i := range 10 {
+			mustRegister(t, leader, fmt.Sprint("q", i))
+		}
+		c.eventually("a snapshot of new entries is written", func() bool { return snapshots.Newest() != got })
 	})
-	leader := c.leader()
-	id := c.others(leader)[0].config.ID
-	c.stop(id)
-	for i := range 8 {
-		mustRegister(t, leader, fmt.Sprint("p", i))
-	}
-	if err := leader.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	follower := c.start(id, c.peers)
-	c.eventually("it has caught up", func() bool { return follower.replica.applied.Load() >= leader.replica.applied.Load() })
-	snapshots := follower.config.Storage.snapshots
-	got := snapshots.Newest()
-	time.Sleep(200 * time.Millisecond) // ten looks or more
-	if now := snapshots.Newest(); now != got {
-		t.Errorf("it got the snapshot %s, and wrote %s while nothing happened", got, now)
-	}
-	for i := range 10 {
-		mustRegister(t, leader, fmt.Sprint("q", i))
-	}
-	c.eventually("a snapshot of new entries is written", func() bool { return snapshots.Newest() != got })
 }
 
 func TestLogSizes_CountTheLogFoundAtStartup(t *testing.T) {

@@ -140,13 +140,13 @@ func has(t *testing.T, lost registry.LostEntries, writes int) {
 func TestDivergence_PreservesLostEntries(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	t.Run("it was down, and knows from its file what it had applied", func(t *testing.T) {
+	simulateSubtest(t, "it was down, and knows from its file what it had applied", func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		writes := c.forget(false)
 		c.start("n2", c.peers)
 		has(t, c.catchesUp(c.displaced()), writes)
 	})
-	t.Run("it lived on, and knows from memory", func(t *testing.T) {
+	simulateSubtest(t, "it lived on, and knows from memory", func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		writes := c.forget(true)
 		if err := os.RemoveAll(filepath.Join(c.dir, "n2", appliedFile)); err != nil {
@@ -155,7 +155,7 @@ func TestDivergence_PreservesLostEntries(t *testing.T) {
 		c.heal("n2")
 		has(t, c.catchesUp(c.displaced()), writes)
 	})
-	t.Run("the leader sends a snapshot", func(t *testing.T) {
+	simulateSubtest(t, "the leader sends a snapshot", func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
 		c.forget(false)
 		for _, id := range []string{"n1", "n3"} {
@@ -173,7 +173,7 @@ func TestDivergence_PreservesLostEntries(t *testing.T) {
 			t.Errorf("the leader's snapshot is among the files that were set aside: %v", kept)
 		}
 	})
-	t.Run("both histories have the same terms, and the leader's records tell", func(t *testing.T) {
+	simulateSubtest(t, "both histories have the same terms, and the leader's records tell", func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.eventually("the state has a history", func() bool { return c.node("n2").replica.position().Word != 0 })
 		at := c.node("n2").replica.position()
@@ -184,7 +184,7 @@ func TestDivergence_PreservesLostEntries(t *testing.T) {
 		c.node("n2").replica.Apply(&raft.Log{Index: at.Index + 1, Term: at.TakeoverTerm, Data: record})
 		c.catchesUp(c.displaced())
 	})
-	t.Run("the leader sends a snapshot that ends behind the log", func(t *testing.T) {
+	simulateSubtest(t, "the leader sends a snapshot that ends behind the log", func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
 		c.eventually("the state has a history", func() bool { return c.leader().replica.position().Word != 0 })
 		c.forget(false)
@@ -204,28 +204,29 @@ func TestDivergence_PreservesLostEntries(t *testing.T) {
 // TestVoteRestriction_GrantsSafeVotes needs the vote of n2, whose log is empty, for a
 // quorum, because the leader that displaced its entries is down.
 func TestVoteRestriction_GrantsSafeVotes(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, nil)
-	c.forget(false)
-	displacer := c.leader().config.ID
-	c.start("n2", c.peers)
-	c.awaitDisplaced()
-	c.stop(displacer)
-	n := c.start("n2", c.peers)
-	if last, err := n.log.LastIndex(); err != nil || last != 0 {
-		t.Errorf("n2 begins with %d entries (%v)", last, err)
-	}
-	if leader := c.leader(); leader == n {
-		t.Error("n2 leads, which had an empty log")
-	}
-	c.register("later")
-	c.eventually("n2 has caught up", func() bool { return n.elections.catchUp.Load() == nil })
-	// From here on it can lead.
-	if err := c.leader().TransferLeadership(t.Context(), "n2"); err != nil {
-		t.Error(err)
-	}
-	c.eventually("n2 leads", func() bool { return n.leader.isServing() })
-	c.start(displacer, c.peers)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		c.forget(false)
+		displacer := c.leader().config.ID
+		c.start("n2", c.peers)
+		c.awaitDisplaced()
+		c.stop(displacer)
+		n := c.start("n2", c.peers)
+		if last, err := n.log.LastIndex(); err != nil || last != 0 {
+			t.Errorf("n2 begins with %d entries (%v)", last, err)
+		}
+		if leader := c.leader(); leader == n {
+			t.Error("n2 leads, which had an empty log")
+		}
+		c.register("later")
+		c.eventually("n2 has caught up", func() bool { return n.elections.catchUp.Load() == nil })
+		// From here on it can lead.
+		if err := c.leader().TransferLeadership(t.Context(), "n2"); err != nil {
+			t.Error(err)
+		}
+		c.eventually("n2 leads", func() bool { return n.leader.isServing() })
+		c.start(displacer, c.peers)
+	})
 }
 
 // preVotes counts the pre-votes that a node requested and was denied.
@@ -246,48 +247,49 @@ func (p preVotes) RequestPreVote(id raft.ServerID, target raft.ServerAddress, ar
 // log has, while the leader is down.
 func TestVoteRestriction_NoCampaignOrVoteForShorterLog(t *testing.T) {
 	slowtest.Mark(t)
-	t.Parallel()
-	refused := make(map[string]*atomic.Int64)
-	for _, id := range []string{"n1", "n2", "n3"} {
-		refused[id] = new(atomic.Int64)
-	}
-	c := newTestCluster(t, 3, func(config *Config) {
-		config.Transport = preVotes{config.Transport.(*raft.NetworkTransport), refused[config.ID]}
+	simulate(t, func(t *testing.T) {
+		refused := make(map[string]*atomic.Int64)
+		for _, id := range []string{"n1", "n2", "n3"} {
+			refused[id] = new(atomic.Int64)
+		}
+		c := newTestCluster(t, 3, func(config *Config) {
+			config.Transport = preVotes{config.Transport.(*raft.NetworkTransport), refused[config.ID]}
+		})
+		c.register("a")
+		c.stop("n2")
+		storage, err := OpenStorage(filepath.Join(c.dir, "n2"), "n2")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(storage.store.Set(keyCatchUp, []byte(`{"term":99,"index":7}`)), storage.Close()); err != nil {
+			t.Fatal(err)
+		}
+		refused["n2"].Store(0)
+		n := c.start("n2", c.peers)
+		c.eventually("n2 has the log of the others", func() bool { return n.replica.applied.Load() >= c.leader("n2").replica.applied.Load() })
+		// Restart it, so that Raft knows of no leader.
+		c.stop(c.leader("n2").config.ID)
+		c.stop("n2")
+		n = c.start("n2", c.peers)
+		other := refused[c.others(n)[0].config.ID]
+		before := other.Load()
+		c.eventually("the other node has stood often", func() bool { return other.Load() > before+5 })
+		if n.raft.State() != raft.Follower || refused["n2"].Load() > 0 {
+			t.Errorf("n2 is %v, and asked for %d votes", n.raft.State(), refused["n2"].Load())
+		}
+		for _, request := range []any{&raft.RequestVoteRequest{LastLogTerm: 99, LastLogIndex: 6}, &raft.RequestPreVoteRequest{LastLogTerm: 98, LastLogIndex: 8}, &raft.TimeoutNowRequest{}} {
+			if _, refuses := n.elections.rejectVote(request); !refuses {
+				t.Errorf("raft gets %T %+v", request, request)
+			}
+		}
+		for _, request := range []any{&raft.RequestVoteRequest{LastLogTerm: 99, LastLogIndex: 7}, &raft.RequestPreVoteRequest{LastLogTerm: 100}, &raft.AppendEntriesRequest{}} {
+			if _, refuses := n.elections.rejectVote(request); refuses {
+				t.Errorf("raft does not get %T %+v", request, request)
+			}
+		}
+		n.elections.logReaches(logEnd{99, 7})
+		c.register("b")
 	})
-	c.register("a")
-	c.stop("n2")
-	storage, err := OpenStorage(filepath.Join(c.dir, "n2"), "n2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(storage.store.Set(keyCatchUp, []byte(`{"term":99,"index":7}`)), storage.Close()); err != nil {
-		t.Fatal(err)
-	}
-	refused["n2"].Store(0)
-	n := c.start("n2", c.peers)
-	c.eventually("n2 has the log of the others", func() bool { return n.replica.applied.Load() >= c.leader("n2").replica.applied.Load() })
-	// Restart it, so that Raft knows of no leader.
-	c.stop(c.leader("n2").config.ID)
-	c.stop("n2")
-	n = c.start("n2", c.peers)
-	other := refused[c.others(n)[0].config.ID]
-	before := other.Load()
-	c.eventually("the other node has stood often", func() bool { return other.Load() > before+5 })
-	if n.raft.State() != raft.Follower || refused["n2"].Load() > 0 {
-		t.Errorf("n2 is %v, and asked for %d votes", n.raft.State(), refused["n2"].Load())
-	}
-	for _, request := range []any{&raft.RequestVoteRequest{LastLogTerm: 99, LastLogIndex: 6}, &raft.RequestPreVoteRequest{LastLogTerm: 98, LastLogIndex: 8}, &raft.TimeoutNowRequest{}} {
-		if _, refuses := n.elections.rejectVote(request); !refuses {
-			t.Errorf("raft gets %T %+v", request, request)
-		}
-	}
-	for _, request := range []any{&raft.RequestVoteRequest{LastLogTerm: 99, LastLogIndex: 7}, &raft.RequestPreVoteRequest{LastLogTerm: 100}, &raft.AppendEntriesRequest{}} {
-		if _, refuses := n.elections.rejectVote(request); refuses {
-			t.Errorf("raft does not get %T %+v", request, request)
-		}
-	}
-	n.elections.logReaches(logEnd{99, 7})
-	c.register("b")
 }
 
 // sentEntries records a leader's requests so that they can be replayed.
@@ -326,72 +328,74 @@ func (r removals) DeleteRange(first, last uint64) error {
 // writes, and then replays its requests.
 func TestDivergence_NotCausedByElectionsOrLateEntries(t *testing.T) {
 	slowtest.Mark(t)
-	t.Parallel()
-	var removed atomic.Int64
-	sent := make(map[string]*sentEntries)
-	c := newTestCluster(t, 3, func(config *Config) {
-		sent[config.ID] = &sentEntries{NetworkTransport: config.Transport.(*raft.NetworkTransport)}
-		config.Transport = sent[config.ID]
-		config.Storage.LogStore = removals{config.Storage.LogStore, &removed}
-	})
-	for round := range 6 {
-		id := strconv.Itoa(round)
-		old := c.leader()
-		mustRegister(t, old, "before-"+id)
-		c.partition(old.config.ID)
-		if _, err := old.RegisterProcess(short(t), registration("nobody-"+id)); err == nil {
-			t.Error("a write succeeded without a majority")
+	simulate(t, func(t *testing.T) {
+		var removed atomic.Int64
+		sent := make(map[string]*sentEntries)
+		c := newTestCluster(t, 3, func(config *Config) {
+			sent[config.ID] = &sentEntries{NetworkTransport: config.Transport.(*raft.NetworkTransport)}
+			config.Transport = sent[config.ID]
+			config.Storage.LogStore = removals{config.Storage.LogStore, &removed}
+		})
+		for round := range 6 {
+			id := strconv.Itoa(round)
+			old := c.leader()
+			mustRegister(t, old, "before-"+id)
+			c.partition(old.config.ID)
+			if _, err := old.RegisterProcess(short(t), registration("nobody-"+id)); err == nil {
+				t.Error("a write succeeded without a majority")
+			}
+			next := c.leader(old.config.ID)
+			mustRegister(t, next, "after-"+id)
+			c.heal(old.config.ID)
+			for _, arrive := range sent[old.config.ID].sent {
+				if err := arrive(); err != nil {
+					t.Log(err)
+				}
+			}
+			c.eventually("the deposed leader has caught up", func() bool { return old.replica.applied.Load() >= next.replica.applied.Load() })
 		}
-		next := c.leader(old.config.ID)
-		mustRegister(t, next, "after-"+id)
-		c.heal(old.config.ID)
-		for _, arrive := range sent[old.config.ID].sent {
-			if err := arrive(); err != nil {
-				t.Log(err)
+		if removed.Load() == 0 {
+			t.Error("raft removed no entries of deposed leaders: this shows nothing")
+		}
+		for _, peer := range c.peers {
+			if lost := c.node(peer.ID).config.Storage.lostEntries(); len(lost) > 0 {
+				t.Errorf("%s: %+v", peer.ID, lost)
 			}
 		}
-		c.eventually("the deposed leader has caught up", func() bool { return old.replica.applied.Load() >= next.replica.applied.Load() })
-	}
-	if removed.Load() == 0 {
-		t.Error("raft removed no entries of deposed leaders: this shows nothing")
-	}
-	for _, peer := range c.peers {
-		if lost := c.node(peer.ID).config.Storage.lostEntries(); len(lost) > 0 {
-			t.Errorf("%s: %+v", peer.ID, lost)
-		}
-	}
+	})
 }
 
 // TestDivergence_NotCausedByCompaction checks that Raft removes a prefix of the log after a local
 // snapshot, and the whole log after installing one from the leader.
 func TestDivergence_NotCausedByCompaction(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
-	leader := c.leader()
-	away := c.others(leader)[0].config.ID
-	mustRegister(t, leader, "a")
-	c.partition(away)
-	for _, id := range []string{"b", "c", "d", "e"} {
-		mustRegister(t, c.leader(away), id)
-	}
-	written := c.leader(away).replica.applied.Load()
-	for _, n := range c.others(c.node(away)) {
-		c.eventually("the node has applied the writes", func() bool { return n.replica.applied.Load() >= written })
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
+		leader := c.leader()
+		away := c.others(leader)[0].config.ID
+		mustRegister(t, leader, "a")
+		c.partition(away)
+		for _, id := range []string{"b", "c", "d", "e"} {
+			mustRegister(t, c.leader(away), id)
+		}
+		written := c.leader(away).replica.applied.Load()
+		for _, n := range c.others(c.node(away)) {
+			c.eventually("the node has applied the writes", func() bool { return n.replica.applied.Load() >= written })
+			if err := n.TakeSnapshot(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if first, err := n.log.FirstIndex(); err != nil || first < 3 {
+				t.Errorf("the log of %s begins at %d (%v)", n.config.ID, first, err)
+			}
+		}
+		c.heal(away)
+		n := c.node(away)
+		mustRegister(t, c.leader(away), "f")
+		c.eventually("the snapshot was installed, and the log goes on behind it", func() bool {
+			first, err := n.log.FirstIndex()
+			return err == nil && first > 3 && n.replica.applied.Load() >= c.leader(away).replica.applied.Load()
+		})
 		if err := n.TakeSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if first, err := n.log.FirstIndex(); err != nil || first < 3 {
-			t.Errorf("the log of %s begins at %d (%v)", n.config.ID, first, err)
-		}
-	}
-	c.heal(away)
-	n := c.node(away)
-	mustRegister(t, c.leader(away), "f")
-	c.eventually("the snapshot was installed, and the log goes on behind it", func() bool {
-		first, err := n.log.FirstIndex()
-		return err == nil && first > 3 && n.replica.applied.Load() >= c.leader(away).replica.applied.Load()
 	})
-	if err := n.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -92,46 +92,47 @@ func TestIdentity(t *testing.T) {
 
 // TestHandshake_IgnoresUntrustedGreetings: anybody can dial a node and greet it.
 func TestHandshake_IgnoresUntrustedGreetings(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, nil)
-	n := c.leader()
-	clusterID, _, _ := n.identity.Self()
-	other := c.others(n)[0].config.ID
-	lie := func(g greeting) []byte {
-		text, err := json.Marshal(g)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		n := c.leader()
+		clusterID, _, _ := n.identity.Self()
+		other := c.others(n)[0].config.ID
+		lie := func(g greeting) []byte {
+			text, err := json.Marshal(g)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return text
 		}
-		return text
-	}
-	addrs := n.identity.Addresses(other)
-	n.identity.Greeted(other, "a stranger", false, lie(greeting{Addr: "stranger:1", ClusterID: clusterID, Standing: standingRemoved}))
-	if after := n.identity.Addresses(other); !reflect.DeepEqual(after, addrs) {
-		t.Errorf("a stranger moved %s from %v to %v", other, addrs, after)
-	}
-	// A node that was removed still has a certificate.
-	n.identity.Greeted("n9", "of a removed node", true, lie(greeting{ClusterID: clusterID, Standing: standingRemoved}))
-	if _, err := n.RegisterProcess(t.Context(), registration("p")); err != nil {
-		t.Errorf("a stranger stopped the node: %v", err)
-	}
-	_, _, known := c.node(other).identity.Self()
-	n.identity.Greeted(other, known, false, lie(greeting{Addr: "moved:1", ClusterID: clusterID}))
-	if after := n.identity.Addresses(other); !slices.Contains(after, "moved:1") {
-		t.Errorf("a member that moved is looked for at %v", after)
-	}
+		addrs := n.identity.Addresses(other)
+		n.identity.Greeted(other, "a stranger", false, lie(greeting{Addr: "stranger:1", ClusterID: clusterID, Standing: standingRemoved}))
+		if after := n.identity.Addresses(other); !reflect.DeepEqual(after, addrs) {
+			t.Errorf("a stranger moved %s from %v to %v", other, addrs, after)
+		}
+		// A node that was removed still has a certificate.
+		n.identity.Greeted("n9", "of a removed node", true, lie(greeting{ClusterID: clusterID, Standing: standingRemoved}))
+		if _, err := n.RegisterProcess(t.Context(), registration("p")); err != nil {
+			t.Errorf("a stranger stopped the node: %v", err)
+		}
+		_, _, known := c.node(other).identity.Self()
+		n.identity.Greeted(other, known, false, lie(greeting{Addr: "moved:1", ClusterID: clusterID}))
+		if after := n.identity.Addresses(other); !slices.Contains(after, "moved:1") {
+			t.Errorf("a member that moved is looked for at %v", after)
+		}
 
-	waiting, _ := newTestIdentity(t, "n1")
-	waiting.opened(&handshaker{env: &env{config: Config{Founders: []Peer{{ID: "n1"}, {ID: "n2"}}}}})
-	waiting.Greeted("n2", "a stranger", false, lie(greeting{Peers: []string{"n1", "n2"}}))
-	if _, ok := waiting.lastGreeting("n2"); ok {
-		t.Error("a node that waits for its peers believes whoever dials in")
-	}
-	waiting.Greeted("n2", "i2", true, lie(greeting{Peers: []string{"n1", "n2"}}))
-	if _, ok := waiting.lastGreeting("n2"); !ok {
-		t.Error("it does not believe those that it dialed")
-	}
-	waiting.Greeted("n2", "i2", false, lie(greeting{Peers: []string{"n1", "n2"}, Addr: "later:1"}))
-	if h, _ := waiting.lastGreeting("n2"); h.Addr != "later:1" {
-		t.Error("it does not believe one that it has met before")
-	}
+		waiting, _ := newTestIdentity(t, "n1")
+		waiting.opened(&handshaker{env: &env{config: Config{Founders: []Peer{{ID: "n1"}, {ID: "n2"}}}}})
+		waiting.Greeted("n2", "a stranger", false, lie(greeting{Peers: []string{"n1", "n2"}}))
+		if _, ok := waiting.lastGreeting("n2"); ok {
+			t.Error("a node that waits for its peers believes whoever dials in")
+		}
+		waiting.Greeted("n2", "i2", true, lie(greeting{Peers: []string{"n1", "n2"}}))
+		if _, ok := waiting.lastGreeting("n2"); !ok {
+			t.Error("it does not believe those that it dialed")
+		}
+		waiting.Greeted("n2", "i2", false, lie(greeting{Peers: []string{"n1", "n2"}, Addr: "later:1"}))
+		if h, _ := waiting.lastGreeting("n2"); h.Addr != "later:1" {
+			t.Error("it does not believe one that it has met before")
+		}
+	})
 }

@@ -128,8 +128,7 @@ func (c installCluster) mustReplicate() {
 func TestInstallSnapshot_ReplacesConflictingLog(t *testing.T) {
 	t.Parallel()
 	for name, beyond := range map[string]uint64{"as long as the snapshot": 0, "longer than the snapshot": 40} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simulateSubtest(t, name, func(t *testing.T) {
 			c := newInstallCluster(t)
 			c.newTerm("second")
 			c.appendUncommitted(c.compact() + beyond)
@@ -140,27 +139,27 @@ func TestInstallSnapshot_ReplacesConflictingLog(t *testing.T) {
 }
 
 func TestInstallSnapshot_ConflictInNextEntryIsResolved(t *testing.T) {
-	t.Parallel()
-	c := newInstallCluster(t)
-	c.newTerm("second")
-	index := c.compact()
-	follower := c.start(c.away, c.peers)
-	c.eventually("the snapshot has replaced the log", func() bool {
-		last, err := follower.log.LastIndex()
-		return err == nil && last == 0
+	simulate(t, func(t *testing.T) {
+		c := newInstallCluster(t)
+		c.newTerm("second")
+		index := c.compact()
+		follower := c.start(c.away, c.peers)
+		c.eventually("the snapshot has replaced the log", func() bool {
+			last, err := follower.log.LastIndex()
+			return err == nil && last == 0
+		})
+		c.stop(c.away)
+		c.appendUncommitted(index + 40)
+		c.newTerm("third")
+		c.start(c.away, c.peers)
+		c.mustReplicate()
 	})
-	c.stop(c.away)
-	c.appendUncommitted(index + 40)
-	c.newTerm("third")
-	c.start(c.away, c.peers)
-	c.mustReplicate()
 }
 
 func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 	t.Parallel()
 	for name, compacted := range map[string]bool{"the log has its last entry": false, "the log is compacted past it": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simulateSubtest(t, name, func(t *testing.T) {
 			c := newInstallCluster(t)
 			c.newTerm("second")
 			c.compact()
@@ -187,26 +186,27 @@ func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 // A leader repeats a request whose response was lost. If that were rejected, it would send its
 // snapshot forever, since the follower does not install an older one.
 func TestAppendEntries_RepeatOfCompactedEntriesIsAccepted(t *testing.T) {
-	t.Parallel()
-	c := newInstallCluster(t)
-	follower, leader := c.start(c.away, c.peers), c.leader()
-	request := &raft.AppendEntriesRequest{RPCHeader: c.header(), Term: leader.CurrentTerm(), PrevLogEntry: leader.raft.LastIndex(), PrevLogTerm: leader.CurrentTerm()}
-	c.register("second")
-	c.register("third")
-	c.awaitCaughtUp()
-	if err := follower.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	var entry raft.Log
-	if err := leader.log.GetLog(request.PrevLogEntry+1, &entry); err != nil {
-		t.Fatal(err)
-	}
-	request.Entries = []*raft.Log{&entry}
-	var response raft.AppendEntriesResponse
-	if err := leader.config.Transport.AppendEntries(raft.ServerID(c.away), "", request, &response); err != nil || !response.Success {
-		t.Fatalf("the request was rejected: %+v, %v", response, err)
-	}
-	c.mustReplicate()
+	simulate(t, func(t *testing.T) {
+		c := newInstallCluster(t)
+		follower, leader := c.start(c.away, c.peers), c.leader()
+		request := &raft.AppendEntriesRequest{RPCHeader: c.header(), Term: leader.CurrentTerm(), PrevLogEntry: leader.raft.LastIndex(), PrevLogTerm: leader.CurrentTerm()}
+		c.register("second")
+		c.register("third")
+		c.awaitCaughtUp()
+		if err := follower.TakeSnapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		var entry raft.Log
+		if err := leader.log.GetLog(request.PrevLogEntry+1, &entry); err != nil {
+			t.Fatal(err)
+		}
+		request.Entries = []*raft.Log{&entry}
+		var response raft.AppendEntriesResponse
+		if err := leader.config.Transport.AppendEntries(raft.ServerID(c.away), "", request, &response); err != nil || !response.Success {
+			t.Fatalf("the request was rejected: %+v, %v", response, err)
+		}
+		c.mustReplicate()
+	})
 }
 
 func TestAppendEntries_PlaceholderIsNotSent(t *testing.T) {

@@ -17,69 +17,71 @@ import (
 )
 
 func TestVerifySnapshots_ReplacesCorruptSnapshot(t *testing.T) {
-	t.Parallel()
-	f := newFolder(t, 1)
-	n := f.starts()
-	spoil(t, f.path(0, "state.bin"))
-	f.eventually("an alarm is raised", func() bool { return alarms(n, watchdogSnapshot) == 1 })
-	f.eventually("raft has a new snapshot to start from", func() bool {
+	simulate(t, func(t *testing.T) {
+		f := newFolder(t, 1)
+		n := f.starts()
+		spoil(t, f.path(0, "state.bin"))
+		f.eventually("an alarm is raised", func() bool { return alarms(n, watchdogSnapshot) == 1 })
+		f.eventually("raft has a new snapshot to start from", func() bool {
+			metas, err := n.config.Storage.snapshots.List()
+			return err == nil && len(metas) > 0 && metas[0].ID != f.snapshots[0].ID && metas[0].Index > f.snapshots[0].Index
+		})
 		metas, err := n.config.Storage.snapshots.List()
-		return err == nil && len(metas) > 0 && metas[0].ID != f.snapshots[0].ID && metas[0].Index > f.snapshots[0].Index
+		if err != nil || slices.ContainsFunc(metas, func(meta *raft.SnapshotMeta) bool { return meta.ID == f.snapshots[0].ID }) {
+			t.Errorf("raft may still send or start from the bad one: %v, %v", metas, err)
+		}
+		gauge := func() float64 { return testutil.ToFloat64(n.metrics.corruptSnapshots) }
+		f.eventually("the metric shows the one that is still there", func() bool { return gauge() == 1 })
+		n.snapshots.verifySnapshots("")
+		mustRegister(t, n, "later")
+		if err := n.TakeSnapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		f.eventually("the metric is back when its place was taken", func() bool { return gauge() == 0 })
+		if alarms(n, watchdogSnapshot) != 1 {
+			t.Error("one bad snapshot raised more than one alarm")
+		}
+		f.stop("n1")
+		f.starts()
 	})
-	metas, err := n.config.Storage.snapshots.List()
-	if err != nil || slices.ContainsFunc(metas, func(meta *raft.SnapshotMeta) bool { return meta.ID == f.snapshots[0].ID }) {
-		t.Errorf("raft may still send or start from the bad one: %v, %v", metas, err)
-	}
-	gauge := func() float64 { return testutil.ToFloat64(n.metrics.corruptSnapshots) }
-	f.eventually("the metric shows the one that is still there", func() bool { return gauge() == 1 })
-	n.snapshots.verifySnapshots("")
-	mustRegister(t, n, "later")
-	if err := n.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	f.eventually("the metric is back when its place was taken", func() bool { return gauge() == 0 })
-	if alarms(n, watchdogSnapshot) != 1 {
-		t.Error("one bad snapshot raised more than one alarm")
-	}
-	f.stop("n1")
-	f.starts()
 }
 
 // TestVerifySnapshots_IgnoresSnapshotBeingDeleted verifies a superseded snapshot that Raft has
 // partially deleted.
 func TestVerifySnapshots_IgnoresSnapshotBeingDeleted(t *testing.T) {
-	t.Parallel()
-	for _, file := range []string{"state.bin", "meta.json"} {
-		f := newFolder(t, 1)
-		n := f.starts()
-		reaped := f.snapshots[1]
-		mustRegister(t, n, "later")
-		if err := n.TakeSnapshot(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		store := n.config.Storage.snapshots
-		for _, left := range []string{"state.bin", "meta.json"} {
-			if left == file {
-				continue
-			}
-			if err := os.MkdirAll(store.Path(reaped.ID), 0o750); err != nil {
+	simulate(t, func(t *testing.T) {
+		for _, file := range []string{"state.bin", "meta.json"} {
+			f := newFolder(t, 1)
+			n := f.starts()
+			reaped := f.snapshots[1]
+			mustRegister(t, n, "later")
+			if err := n.TakeSnapshot(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			data, err := os.ReadFile(filepath.Join(store.Path(f.snapshots[0].ID), left))
-			if err != nil {
-				t.Fatal(err)
+			store := n.config.Storage.snapshots
+			for _, left := range []string{"state.bin", "meta.json"} {
+				if left == file {
+					continue
+				}
+				if err := os.MkdirAll(store.Path(reaped.ID), 0o750); err != nil {
+					t.Fatal(err)
+				}
+				data, err := os.ReadFile(filepath.Join(store.Path(f.snapshots[0].ID), left))
+				if err != nil {
+					t.Fatal(err)
+				}
+				data = bytes.ReplaceAll(data, []byte(f.snapshots[0].ID), []byte(reaped.ID))
+				data = bytes.ReplaceAll(data, fmt.Appendf(nil, `"Index":%d`, f.snapshots[0].Index), fmt.Appendf(nil, `"Index":%d`, reaped.Index))
+				if err := os.WriteFile(filepath.Join(store.Path(reaped.ID), left), data, 0o600); err != nil {
+					t.Fatal(err)
+				}
 			}
-			data = bytes.ReplaceAll(data, []byte(f.snapshots[0].ID), []byte(reaped.ID))
-			data = bytes.ReplaceAll(data, fmt.Appendf(nil, `"Index":%d`, f.snapshots[0].Index), fmt.Appendf(nil, `"Index":%d`, reaped.Index))
-			if err := os.WriteFile(filepath.Join(store.Path(reaped.ID), left), data, 0o600); err != nil {
-				t.Fatal(err)
+			if _, needed := n.snapshots.verifySnapshots(""); needed || alarms(n, watchdogSnapshot) != 0 {
+				t.Errorf("without its %s, a snapshot that is being removed raised an alarm", file)
 			}
+			f.stop("n1")
 		}
-		if _, needed := n.snapshots.verifySnapshots(""); needed || alarms(n, watchdogSnapshot) != 0 {
-			t.Errorf("without its %s, a snapshot that is being removed raised an alarm", file)
-		}
-		f.stop("n1")
-	}
+	})
 }
 
 // spoilingTransport flips a bit in every snapshot that it sends, until it is
@@ -124,47 +126,48 @@ func (s spoilingTransport) InstallSnapshot(id raft.ServerID, target raft.ServerA
 // TestInstallSnapshot_CorruptTransferKeepsReadableSnapshots sends a follower more corrupt snapshots than
 // it retains.
 func TestInstallSnapshot_CorruptTransferKeepsReadableSnapshots(t *testing.T) {
-	t.Parallel()
-	mended, refused := make(chan struct{}), make(chan error, 100)
-	c := newTestCluster(t, 3, func(config *Config) {
-		config.TrailingLogs = 1
-		config.Transport = spoilingTransport{NetworkTransport: config.Transport.(*raft.NetworkTransport), mended: mended, refused: refused}
-	})
-	leader := c.leader()
-	follower := c.others(leader)[0]
-	mustRegister(t, leader, "a")
-	c.eventually("the follower has it", func() bool { return follower.replica.applied.Load() >= leader.replica.applied.Load() })
-	if err := follower.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	kept, err := follower.config.Storage.snapshots.All()
-	if err != nil || len(kept) != 1 {
-		t.Fatalf("%d snapshots (%v), want 1", len(kept), err)
-	}
-	id := follower.config.ID
-	c.stop(id)
-	for _, process := range []string{"b", "c", "d"} {
-		mustRegister(t, leader, process)
-	}
-	if err := leader.TakeSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	follower = c.start(id, c.peers)
-	for range snapshot.Retained + 1 {
-		if err := <-refused; err == nil || !strings.Contains(err.Error(), "is unreadable") {
-			t.Fatalf("a spoilt snapshot was answered with %v", err)
+	simulate(t, func(t *testing.T) {
+		mended, refused := make(chan struct{}), make(chan error, 100)
+		c := newTestCluster(t, 3, func(config *Config) {
+			config.TrailingLogs = 1
+			config.Transport = spoilingTransport{NetworkTransport: config.Transport.(*raft.NetworkTransport), mended: mended, refused: refused}
+		})
+		leader := c.leader()
+		follower := c.others(leader)[0]
+		mustRegister(t, leader, "a")
+		c.eventually("the follower has it", func() bool { return follower.replica.applied.Load() >= leader.replica.applied.Load() })
+		if err := follower.TakeSnapshot(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-	}
-	now, err := follower.config.Storage.snapshots.All()
-	if err != nil || len(now) == 0 || now[len(now)-1].ID != kept[0].ID {
-		t.Fatalf("the follower keeps %v (%v), want its own snapshot %s", now, err, kept[0].ID)
-	}
-	close(mended)
-	c.eventually("the follower has caught up", func() bool {
-		return follower.replica.applied.Load() >= leader.replica.applied.Load()
+		kept, err := follower.config.Storage.snapshots.All()
+		if err != nil || len(kept) != 1 {
+			t.Fatalf("%d snapshots (%v), want 1", len(kept), err)
+		}
+		id := follower.config.ID
+		c.stop(id)
+		for _, process := range []string{"b", "c", "d"} {
+			mustRegister(t, leader, process)
+		}
+		if err := leader.TakeSnapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		follower = c.start(id, c.peers)
+		for range snapshot.Retained + 1 {
+			if err := <-refused; err == nil || !strings.Contains(err.Error(), "is unreadable") {
+				t.Fatalf("a spoilt snapshot was answered with %v", err)
+			}
+		}
+		now, err := follower.config.Storage.snapshots.All()
+		if err != nil || len(now) == 0 || now[len(now)-1].ID != kept[0].ID {
+			t.Fatalf("the follower keeps %v (%v), want its own snapshot %s", now, err, kept[0].ID)
+		}
+		close(mended)
+		c.eventually("the follower has caught up", func() bool {
+			return follower.replica.applied.Load() >= leader.replica.applied.Load()
+		})
+		report, err := leader.VerifyState(t.Context())
+		if err != nil || !report.Agree {
+			t.Fatalf("replicas differ: %+v, %v", report, err)
+		}
 	})
-	report, err := leader.VerifyState(t.Context())
-	if err != nil || !report.Agree {
-		t.Fatalf("replicas differ: %+v, %v", report, err)
-	}
 }

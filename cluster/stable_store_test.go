@@ -65,54 +65,56 @@ func (e *election) whileStopped(do func(values *bbolt.Bucket) error) {
 
 // TestStableStore_IgnoresPartialVote stops a node between Raft's two writes of a vote.
 func TestStableStore_IgnoresPartialVote(t *testing.T) {
-	t.Parallel()
-	e := newElection(t)
-	voter := e.c.node(e.voter)
-	term := voter.raft.CurrentTerm() + 5
-	for _, question := range []struct {
-		candidate        string
-		further, granted bool
-	}{{"n1", false, false}, {"n1", true, true}, {"n1", true, true}, {"n2", true, false}} {
-		if granted := e.ask(term, question.candidate, question.further); granted != question.granted {
-			t.Errorf("%+v: %v", question, granted)
+	simulate(t, func(t *testing.T) {
+		e := newElection(t)
+		voter := e.c.node(e.voter)
+		term := voter.raft.CurrentTerm() + 5
+		for _, question := range []struct {
+			candidate        string
+			further, granted bool
+		}{{"n1", false, false}, {"n1", true, true}, {"n1", true, true}, {"n2", true, false}} {
+			if granted := e.ask(term, question.candidate, question.further); granted != question.granted {
+				t.Errorf("%+v: %v", question, granted)
+			}
 		}
-	}
-	if err := voter.config.Storage.store.SetUint64(raftfix.KeyVoteTerm, term+1); err != nil {
-		t.Fatal(err)
-	}
-	e.c.stop(e.voter)
-	e.c.start(e.voter, e.c.peers)
-	if e.ask(term+1, "n1", false) {
-		t.Errorf("the vote for n1 in term %d became one in term %d", term, term+1)
-	}
+		if err := voter.config.Storage.store.SetUint64(raftfix.KeyVoteTerm, term+1); err != nil {
+			t.Fatal(err)
+		}
+		e.c.stop(e.voter)
+		e.c.start(e.voter, e.c.peers)
+		if e.ask(term+1, "n1", false) {
+			t.Errorf("the vote for n1 in term %d became one in term %d", term, term+1)
+		}
+	})
 }
 
 // TestStableStore_IgnoresPartialVoteOfEarlierVersion starts a node whose stable store has an earlier vote for n1
 // and only the term of the next vote.
 func TestStableStore_IgnoresPartialVoteOfEarlierVersion(t *testing.T) {
-	t.Parallel()
-	e := newElection(t)
-	term := e.c.node(e.voter).raft.CurrentTerm() + 5
-	e.whileStopped(func(values *bbolt.Bucket) error {
-		for key, value := range map[string][]byte{
-			string(raftfix.KeyVoteCandidate): []byte("n1"), string(raftfix.KeyVoteTerm): binary.BigEndian.AppendUint64(nil, term), "CurrentTerm": binary.BigEndian.AppendUint64(nil, term),
-		} {
-			if err := values.Put([]byte(key), value); err != nil {
-				return err
+	simulate(t, func(t *testing.T) {
+		e := newElection(t)
+		term := e.c.node(e.voter).raft.CurrentTerm() + 5
+		e.whileStopped(func(values *bbolt.Bucket) error {
+			for key, value := range map[string][]byte{
+				string(raftfix.KeyVoteCandidate): []byte("n1"), string(raftfix.KeyVoteTerm): binary.BigEndian.AppendUint64(nil, term), "CurrentTerm": binary.BigEndian.AppendUint64(nil, term),
+			} {
+				if err := values.Put([]byte(key), value); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		e.c.start(e.voter, e.c.peers)
+		if e.ask(term, "n1", false) {
+			t.Error("a vote for a node that has next to nothing")
+		}
+		if e.ask(term, "n2", true) {
+			t.Error("a second vote in the term of one from before the start")
+		}
+		for range 2 { // an answer can be lost
+			if !e.ask(term+1, "n2", true) {
+				t.Error("no vote in the next term")
 			}
 		}
-		return nil
 	})
-	e.c.start(e.voter, e.c.peers)
-	if e.ask(term, "n1", false) {
-		t.Error("a vote for a node that has next to nothing")
-	}
-	if e.ask(term, "n2", true) {
-		t.Error("a second vote in the term of one from before the start")
-	}
-	for range 2 { // an answer can be lost
-		if !e.ask(term+1, "n2", true) {
-			t.Error("no vote in the next term")
-		}
-	}
 }

@@ -174,7 +174,7 @@ func TestStartCheck_AcceptsCompleteData(t *testing.T) {
 		"both snapshots are gone": {func(t *testing.T, f *folder) { os.RemoveAll(filepath.Join(f.dir, "n1", snapshot.Dir)) }, 0},
 		"the older snapshot rots": {func(t *testing.T, f *folder) { spoil(t, f.path(1, "state.bin")) }, 1},
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			f := newFolder(t, 1000)
 			c.spoil(t, f)
 			n := f.starts()
@@ -195,23 +195,23 @@ func TestStartCheck_AcceptsCompleteData(t *testing.T) {
 func TestStartCheck_RejectsGap(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	t.Run("the log begins behind the snapshot that can be read", func(t *testing.T) {
+	simulateSubtest(t, "the log begins behind the snapshot that can be read", func(t *testing.T) {
 		f := newFolder(t, 1)
 		spoil(t, f.path(0, "state.bin"))
 		f.refuses(f.snapshots[0].ID, "CRC mismatch", f.snapshots[1].ID, fmt.Sprintf("log entry %d is missing", f.snapshots[1].Index+1))
 	})
-	t.Run("the description of the newest snapshot cannot be read", func(t *testing.T) {
+	simulateSubtest(t, "the description of the newest snapshot cannot be read", func(t *testing.T) {
 		f := newFolder(t, 1)
 		truncate(t, f.path(0, "meta.json"))
 		f.refuses(f.snapshots[0].ID, "meta.json is unreadable")
 	})
-	t.Run("no snapshot can be read and the log is compacted", func(t *testing.T) {
+	simulateSubtest(t, "no snapshot can be read and the log is compacted", func(t *testing.T) {
 		f := newFolder(t, 1)
 		spoil(t, f.path(0, "state.bin"))
 		spoil(t, f.path(1, "state.bin"))
 		f.refuses(f.snapshots[0].ID, f.snapshots[1].ID, "log entry 1 is missing")
 	})
-	t.Run("no description can be read and the log is empty", func(t *testing.T) {
+	simulateSubtest(t, "no description can be read and the log is empty", func(t *testing.T) {
 		// On its own, Raft would start with an empty state.
 		f := newFolder(t, 1)
 		truncate(t, f.path(0, "meta.json"))
@@ -219,14 +219,14 @@ func TestStartCheck_RejectsGap(t *testing.T) {
 		f.cutLog(1, 0)
 		f.refuses("The log is empty")
 	})
-	t.Run("the log ends before the snapshot that cannot be read", func(t *testing.T) {
+	simulateSubtest(t, "the log ends before the snapshot that cannot be read", func(t *testing.T) {
 		// On its own, Raft would start from the older snapshot and skip the entries in between.
 		f := newFolder(t, 1000)
 		spoil(t, f.path(0, "state.bin"))
 		f.cutLog(f.snapshots[1].Index+1, 0)
 		f.refuses(f.snapshots[0].ID, fmt.Sprintf("log entry %d is missing", f.snapshots[1].Index+1))
 	})
-	t.Run("the log begins behind the snapshot", func(t *testing.T) {
+	simulateSubtest(t, "the log begins behind the snapshot", func(t *testing.T) {
 		f := newFolder(t, 1000)
 		f.cutLog(1, f.snapshots[0].Index+1)
 		f.refuses(fmt.Sprintf("log entry %d is missing", f.snapshots[0].Index+1))
@@ -237,7 +237,7 @@ func TestStartCheck_RejectsGap(t *testing.T) {
 		// Such entries stay when a leader sends a snapshot.
 		"older": {trailing: 1000, cutFrom: 5},
 	} {
-		t.Run("the snapshots are gone and the log is "+name, func(t *testing.T) {
+		simulateSubtest(t, "the snapshots are gone and the log is "+name, func(t *testing.T) {
 			f := newFolder(t, log.trailing)
 			if log.cutFrom > 0 {
 				f.cutLog(log.cutFrom, 0)
@@ -248,7 +248,7 @@ func TestStartCheck_RejectsGap(t *testing.T) {
 			f.refuses("snapshot is missing", "cannot start because log entry")
 		})
 	}
-	t.Run("the newest snapshot is gone and the log is compacted", func(t *testing.T) {
+	simulateSubtest(t, "the newest snapshot is gone and the log is compacted", func(t *testing.T) {
 		f := newFolder(t, 1)
 		if err := os.RemoveAll(f.path(0, "")); err != nil {
 			t.Fatal(err)
@@ -256,7 +256,7 @@ func TestStartCheck_RejectsGap(t *testing.T) {
 		f.cutLog(1, 0)
 		f.refuses("snapshot is missing", f.snapshots[1].ID)
 	})
-	t.Run("the file with the vote is empty", func(t *testing.T) {
+	simulateSubtest(t, "the file with the vote is empty", func(t *testing.T) {
 		f := newFolder(t, 1000)
 		truncate(t, filepath.Join(f.dir, "n1", stableFile))
 		if _, err := f.open("n1", f.peers); err == nil || !strings.Contains(err.Error(), "lost its term and its vote") {
@@ -266,23 +266,25 @@ func TestStartCheck_RejectsGap(t *testing.T) {
 }
 
 func TestStartCheck_NewerSnapshotIsNotCorrupt(t *testing.T) {
-	t.Parallel()
-	f := newFolder(t, 1)
-	for i := range f.snapshots {
-		rewrite(t, f, i, func(state []byte) []byte { state[9] = 9; return state })
-	}
-	f.refuses("format 9, and this program reads up to", "run a version that can read them")
+	simulate(t, func(t *testing.T) {
+		f := newFolder(t, 1)
+		for i := range f.snapshots {
+			rewrite(t, f, i, func(state []byte) []byte { state[9] = 9; return state })
+		}
+		f.refuses("format 9, and this program reads up to", "run a version that can read them")
+	})
 }
 
 // TestStartCheck_RaftCannotFallBackToOlderSnapshot gives a node a snapshot that passes verification but fails to
 // restore.
 func TestStartCheck_RaftCannotFallBackToOlderSnapshot(t *testing.T) {
-	t.Parallel()
-	f := newFolder(t, 1000)
-	rewrite(t, f, 0, func(state []byte) []byte { return repeatLastFrame(t, state) })
-	if _, err := f.open("n1", f.peers); err == nil || !strings.Contains(err.Error(), "comes twice") {
-		t.Fatalf("%v, want a refusal that says what is wrong with the newest snapshot", err)
-	}
+	simulate(t, func(t *testing.T) {
+		f := newFolder(t, 1000)
+		rewrite(t, f, 0, func(state []byte) []byte { return repeatLastFrame(t, state) })
+		if _, err := f.open("n1", f.peers); err == nil || !strings.Contains(err.Error(), "comes twice") {
+			t.Fatalf("%v, want a refusal that says what is wrong with the newest snapshot", err)
+		}
+	})
 }
 
 // repeatLastFrame makes a snapshot that has its last row twice.
@@ -359,20 +361,21 @@ func rewrite(t *testing.T, f *folder, i int, change func(state []byte) []byte) {
 }
 
 func TestStartCheck_RemovesPartialSnapshots(t *testing.T) {
-	t.Parallel()
-	f := newFolder(t, 1)
-	leftover := filepath.Join(f.dir, "n1", snapshot.Dir, "7-99-1700000000000"+snapshot.TempSuffix)
-	if err := os.MkdirAll(leftover, 0o750); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(leftover, "state.bin"), []byte("HFSNAP"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n := f.starts()
-	if _, err := os.Stat(leftover); !os.IsNotExist(err) {
-		t.Errorf("the leftover is still there (%v)", err)
-	}
-	if alarms(n, watchdogSnapshot) != 0 {
-		t.Error("a leftover raised an alarm")
-	}
+	simulate(t, func(t *testing.T) {
+		f := newFolder(t, 1)
+		leftover := filepath.Join(f.dir, "n1", snapshot.Dir, "7-99-1700000000000"+snapshot.TempSuffix)
+		if err := os.MkdirAll(leftover, 0o750); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(leftover, "state.bin"), []byte("HFSNAP"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n := f.starts()
+		if _, err := os.Stat(leftover); !os.IsNotExist(err) {
+			t.Errorf("the leftover is still there (%v)", err)
+		}
+		if alarms(n, watchdogSnapshot) != 0 {
+			t.Error("a leftover raised an alarm")
+		}
+	})
 }
