@@ -34,6 +34,10 @@ var FastTiming = cluster.Timing{
 // SteadyTiming keeps a leader through the stalls of a busy machine, at the price of slow elections.
 var SteadyTiming = cluster.Timing{Heartbeat: time.Second, Election: time.Second, LeaderLease: time.Second, Commit: FastTiming.Commit}
 
+// loneTiming is the default for a single node, whose heartbeat timeout only delays its start. A test
+// that adds members must choose another.
+var loneTiming = cluster.Timing{Heartbeat: 20 * time.Millisecond, LeaderLease: 20 * time.Millisecond}
+
 // Timing is the default for clusters of several nodes. Only TestMain may change it.
 var Timing = FastTiming
 
@@ -52,6 +56,8 @@ type Cluster struct {
 	Fatals chan error
 	change func(*node.Config)
 	dir    string
+	// callElection is set if the nodes do not campaign by themselves.
+	callElection func()
 }
 
 // Eventually retries attempt until it succeeds, and fails the test after [Patience]. During an
@@ -90,11 +96,20 @@ func FreeAddrs(t testing.TB, n int) []string {
 func Start(t testing.TB, n int, change func(*node.Config)) *Cluster {
 	t.Helper()
 	c := New(t, n, change)
+	c.StartAll()
+	return c
+}
+
+// StartAll starts all nodes, none of which may be running, and waits for a leader.
+func (c *Cluster) StartAll() {
+	c.T.Helper()
 	for i := range c.Nodes {
 		c.StartNode(i, c.Dir(i))
 	}
+	if c.callElection != nil {
+		c.callElection()
+	}
 	c.AwaitLeader()
-	return c
 }
 
 // New is like [Start], but starts no nodes.
@@ -131,7 +146,7 @@ func (c *Cluster) StartNode(i int, dir string) {
 func (c *Cluster) startNode(i int, dir string, join func(*node.Config)) {
 	c.T.Helper()
 	config := node.Config{
-		ID: c.Peers[i].ID, DataDir: dir, Addr: c.Peers[i].Addr, Peers: c.Peers, CountFromOne: true, Timing: FastTiming, Version: "test",
+		ID: c.Peers[i].ID, DataDir: dir, Addr: c.Peers[i].Addr, Peers: c.Peers, CountFromOne: true, Timing: loneTiming, Version: "test",
 		Fatal: func(err error) { c.Fatals <- err }, Logger: Logger(c.T),
 	}
 	if len(c.Peers) > 1 {
