@@ -46,7 +46,6 @@ func pointOf(n *localcluster.Node) string { return n.DataDir + pointSuffix }
 // startArmed starts an armed cluster, and returns a client of it.
 func startArmed(ctx context.Context, t *testing.T) (*localcluster.Cluster, *client.Client) {
 	t.Helper()
-	paralleltest.Await(t)
 	cluster := newArmed(t)
 	if err := errors.Join(cluster.Start(), cluster.AwaitReady(ctx)); err != nil {
 		t.Fatal(err)
@@ -81,6 +80,7 @@ func awaitRecorded(ctx context.Context, t *testing.T, c *client.Client, id strin
 // its file system, while another node lags behind.
 func TestAFolderThatWentBackwardsIsRefused(t *testing.T) {
 	t.Parallel()
+	paralleltest.Await(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	cluster, c := startArmed(ctx, t)
@@ -172,6 +172,7 @@ func exitOf(ctx context.Context, t *testing.T, n *localcluster.Node) error {
 // and all of them, again and again.
 func TestANodeThatWasKilledWhileItStartedIsNotRefused(t *testing.T) {
 	t.Parallel()
+	paralleltest.Await(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
 	cluster, c := startArmed(ctx, t)

@@ -51,7 +51,8 @@ func Main(m *testing.M) int {
 }
 
 // Await blocks until one of the machine-wide slots is free, unless the test or an ancestor has one
-// already. The slot is released when the test finishes or its process exits.
+// already. The slot is released when the test finishes or its process exits. The wait can take
+// minutes, so a test must start its timeouts afterwards.
 func Await(t testing.TB) {
 	t.Helper()
 	if hasSlot(t.Name()) {
