@@ -25,12 +25,12 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 win
 RELEASE_TAG ?=
 # "true" once the project holds its names on npm. Until then, no package may depend on them.
 NPM_NAMES_HELD ?=
-# GOFLAGS must be non-empty to override a value set with "go env -w". sdk/check clears these
+# GOFLAGS must be non-empty to override a value set with "go env -w". .ci/run clears these
 # settings, with which it would compile all packages again.
 RELEASE_ENV ?= CGO_ENABLED=0 GOFLAGS=-buildvcs=auto
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci ci-full clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci ci-full ci-release clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -167,8 +167,11 @@ check-sdks: ## lint and test the SDKs, their packages and the OpenAPI document
 ci: ## run the gate that every change must pass
 	.ci/run
 
-ci-full: ## run every check, as for a release
+ci-full: ## run all checks on current runtimes, and against the last two releases
 	.ci/run full
+
+ci-release: ## run the remaining checks: old runtimes and the programs of earlier releases
+	.ci/run release
 
 clean: ## remove build output
 	rm -rf bin dist site

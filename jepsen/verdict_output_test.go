@@ -79,11 +79,7 @@ func TestBadFlagsAreRefusedBeforeTheRun(t *testing.T) {
 }
 
 func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
-	script, err := os.ReadFile("../.ci/full.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sdkScript, err := os.ReadFile("../sdk/check")
+	script, err := os.ReadFile("../.ci/stages/faults.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,12 +88,12 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	required := []string{"tree-expired"} // CI's runs are shorter than the shortest retention period
-	for _, found := range regexp.MustCompile(`(?m)^\s*inject(?:_faults)? (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(append(script, sdkScript...), -1) {
+	for _, found := range regexp.MustCompile(`(?m)^\s*inject (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(script, -1) {
 		required = append(required, strings.Split(string(found[1]), ",")...)
 	}
 	for _, s := range coverage.All() {
 		if !slices.Contains(required, s.Name) {
-			t.Errorf("no run of .ci/full.sh or sdk/check requires %s", s.Name)
+			t.Errorf("no run of .ci/stages/faults.sh requires %s", s.Name)
 		}
 		if !strings.Contains(string(docs), "\n| `"+s.Name+"` |") {
 			t.Errorf("docs/design/fault-injection.md lacks %s", s.Name)

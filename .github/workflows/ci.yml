@@ -25,10 +25,14 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        target: ${{ fromJSON((inputs.full || github.event_name == 'schedule') && '["ci-full", "ci-release"]' || '["ci"]') }}
     # .ci/run needs root on Debian, and its tests create namespaces and FUSE mounts.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.26-bookworm # the oldest supported Go; the stage go-newest installs the newest
       options: --privileged --init --shm-size=4g
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -43,4 +47,22 @@ jobs:
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
-      - run: make ${{ (inputs.full || github.event_name == 'schedule') && 'ci-full' || 'ci' }}
+      - id: go
+        run: echo "version=$(go env GOVERSION)" >>"$GITHUB_OUTPUT"
+      # A release uses no cache, which another run could have written.
+      - if: github.ref_type != 'tag'
+        uses: actions/cache@668228422ae6a00e4ad889ee87cd7109ec5666a7 # v5.0.4
+        with:
+          path: |
+            /go/pkg/mod
+            ~/.cache/go-build
+            ~/.cache/pip
+            ~/.cache/staticcheck
+            ~/.cache/uv
+            ~/.npm
+          key: ${{ matrix.target }}/${{ steps.go.outputs.version }}/${{ hashFiles('**/*.sum', '**/package-lock.json', '**/pyproject.toml', '.ci/**') }}
+          restore-keys: ${{ matrix.target }}/${{ steps.go.outputs.version }}/
+      - run: make ${{ matrix.target }}
+      - name: Logs of all stages
+        if: always()
+        run: tail -n +1 .git/ci/*.log

@@ -29,12 +29,12 @@ jobs:
       # A release uses no cache, which another run could have written.
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - run: make release
         env:
@@ -92,6 +92,6 @@ jobs:
       - *download
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1
+          node-version: 26 # trusted publishing needs npm 11.5.1
           package-manager-cache: false
       - run: make publish-npm

@@ -1,0 +1,68 @@
+# The fault-injection runs. Together they require every situation but tree-expired, for which they
+# are too short.
+
+# inject runs a fault-injection test, and repeats it once if it exits with 2, which is no verdict:
+# the run could not be completed or checked, for example on a stalled machine, or it missed a
+# situation of --require.
+inject() {
+	local status=0
+	"$scratch/jepsen" run "$@" || status=$?
+	[ "$status" = 2 ] || return "$status"
+	echo "== once more"
+	if "$scratch/jepsen" run "$@"; then
+		echo "FLAKY: jepsen run $*" >>"$CI_REPEATS"
+	else
+		echo "FAILED AGAIN: jepsen run $*" >>"$CI_REPEATS"
+		return 1
+	fi
+}
+
+stage-faults() {
+	case $1 in
+	short) inject --workload jobs --time 15s --nemesis kill,pause,partition ;;
+	votes) inject --workload log --time 25s --nemesis late,half-vote,crash ;;
+	five-nodes) inject --nodes 5 --workload mixed --time 35s --nemesis kill,pause,partition ;;
+	rollback) inject --workload log --time 25s --nemesis old-folder,kill ;;
+	intruder) inject --workload mixed --time 25s --nemesis intruder,kill,partition --tls ;;
+	upgrade | upgrade-format | upgrade-oldest) inject --workload mixed --time 40s --nemesis "$1" ;;
+	jobs)
+		inject --workload jobs --time 25s --nemesis kill,pause,partition,clock \
+			--require lease-renewed,lease-paused,wide-cancel,cleanup-child,stale-spawn,tree-continued,rate-full,reservation,serial-kept,unique-running,merged-repeat,step-waited,step-cut-off,budget-exhausted,budget-raised,once-unknown
+		;;
+	conversations)
+		inject --workload conversations --time 15s --continues 50 --nemesis kill,pause,partition --require continued-as-new,successor,late-repeat
+		;;
+	failure-handlers)
+		inject --workload failures --time 20s --nemesis kill,pause,partition,fill \
+			--require handler-ends,handler-retains,handler-rejects,handler-again,handler-delayed,handler-canceled
+		;;
+	full-state)
+		# The run with clock faults cannot require tree-pruned: a clock that has jumped ahead suspends pruning.
+		inject --workload jobs --time 30s --nemesis fill,kill,partition --require headroom-used,result-waited,tree-pruned
+		;;
+	large-state)
+		inject --workload heavy --time 20s --nemesis deaf,kill --require leader-fell,large-snapshot,full-log,calls-at-once
+		;;
+	deposed-leader)
+		# Only about one fault in three deposes a leader with a write that no session repeats, so this needs many.
+		inject --workload heavy --time 30s --nemesis deaf --require leader-deposed
+		;;
+	*)
+		echo "no fault-injection run is named $1" >&2
+		return 1
+		;;
+	esac
+}
+
+stage-sdk-faults() {
+	use_sdk_workers
+	inject --workload sdk --time 40s --nemesis kill,pause,partition --require sdk-handover,sdk-late-write,sdk-reset,sdk-large
+	inject --workload bank --time 15s --nemesis kill,pause
+	inject --workload workflows --time 20s --nemesis kill,pause,partition
+}
+
+# The harness tries one seed after another until it catches a mutant.
+stage-mutants() {
+	"$scratch/jepsen" mutants --quick | tee "$scratch/mutants.log"
+	awk '/, run [0-9]+,/ && !/, run 1,/ { print "SEVERAL SEEDS: jepsen mutants: " $0 }' "$scratch/mutants.log" >>"$CI_REPEATS"
+}

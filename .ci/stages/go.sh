@@ -1,0 +1,80 @@
+# The Go tests.
+
+# Tests that run the programs of a release cover the last two. older-releases-go covers the others.
+export HOLDFAST_TEST_RELEASES=recent
+# By default, each test binary with the race detector would sleep for a second as it exits.
+export GORACE=atexit_sleep_ms=100
+
+# The tests of these packages use no real clock.
+clockless=(./fsm/... ./api ./jepsen/{simtest,mutants,check} ./internal/core/cron ./internal/testkit/workflowtest ./internal/tools/{apilist,architecture,openapi})
+
+# This is the README's command, on a machine that has only Go.
+stage-go-test() { .ci/hide all .ci/test ./...; }
+
+stage-go-quick() { .ci/test ./...; }
+
+stage-go-newest() {
+	install_newest_go
+	if [ -n "${NEWEST_GO:-}" ]; then
+		PATH=$(dirname "$NEWEST_GO"):$PATH
+		unset GOROOT
+	fi
+	go version
+	stage-go-test
+}
+
+# Opens what each release has stored. These tests build no release.
+stage-stored-data() {
+	local stored='TestReleased(Outbox|JobsResume|Archives|Folders|Migrations)|TestAReleasedBackup|Frozen|TestEachRelease'
+	.ci/test -tags=slow "-run=$stored" ./internal/e2e
+	# go-test replays the released logs, but skips the comparisons with the git history.
+	.ci/test "-run=$stored" ./fsm ./internal/testkit/release
+}
+
+stage-go-clockless() { GOGC=400 .ci/test -tags=slow -timeout=4h "${clockless[@]}"; }
+
+stage-go-slow() {
+	local all elsewhere packages
+	# The longest packages are first, so that none runs alone at the end.
+	all=$(go list -tags=slow ./internal/e2e ./work ./internal/app/{cli,console} ./internal/tools/ci ./...)
+	elsewhere=$(go list -tags=slow "${clockless[@]}" ./sdk/scenarios)
+	mapfile -t packages < <(grep -vxF "$elsewhere" <<<"$all")
+	.ci/test -tags=slow "${packages[@]}"
+}
+
+# Tests the packages with the most goroutines and locks.
+stage-race-short() {
+	# These tests are about sizes, generated programs and the rules of single calls, and take the longest here.
+	local longest='TestProperty|TestFanOut|Unstorable|EngineError|LargeValues|Continue|Schedule|TestDeadline|TestSubmit|TestConformance'
+	.ci/test -race "-skip=$longest" ./work ./work/internal/workflow ./client ./cluster ./transport/pipeline
+}
+
+stage-race() {
+	local concurrent packages status=0
+	concurrent=$(.ci/race-packages)
+	mapfile -t packages < <(grep -vE '/(fsm|cli)$' <<<"$concurrent")
+	# The property tests run at their quick size here, and the months of schedules not at all. They would
+	# add ten minutes, and go-slow runs them in full.
+	.ci/test -race -tags=slow -short '-skip=TestSchedule_AcrossDeploysAndOutages|TestAClusterSurvivesNewAddresses' ./work "${packages[@]}" || status=$?
+	# The slow tests of the CLI spend minutes in separate processes, which the race detector does not see.
+	.ci/test -race ./internal/app/cli
+	return "$status"
+}
+
+# The comparisons with the model make one call at a time, on states that are too small for a
+# concurrent restore. They run at ten times the size without the race detector.
+stage-race-fsm() { GOGC=400 .ci/test -race -timeout=4h '-skip=Agrees?With(The)?Model' ./fsm/...; }
+
+# When a member's address changes, hashicorp/raft 1.7.3 rewrites its ID with an equal one while
+# updateLastAppended reads that without a lock. So this test is repeated while that is its only race.
+stage-race-new-addresses() {
+	local tries_left known log=$scratch/addresses.log
+	for tries_left in {7..0}; do
+		# shellcheck disable=SC2266 # .ci/test is not the builtin
+		if .ci/test -race -tags=slow -short -run=TestAClusterSurvivesNewAddresses ./internal/app/node | tee "$log"; then return; fi
+		known=$(grep -c 'raft.updateLastAppended()' "$log")
+		[ "$known" = "$(grep -c 'DATA RACE' "$log")" ]
+		[ "$tries_left" -gt 0 ]
+		echo "RACE IN RAFT: TestAClusterSurvivesNewAddresses" >>"$CI_REPEATS"
+	done
+}

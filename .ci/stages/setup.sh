@@ -1,0 +1,127 @@
+# The stages that install programs and build ours. Everything but Debian's packages goes into the
+# run's scratch directory.
+
+# Retries a command that needs the network.
+retry() {
+	local seconds
+	for seconds in 5 20 60; do
+		"$@" && return
+		echo "retrying in $seconds s: $*" >&2
+		sleep "$seconds"
+	done
+	"$@"
+}
+
+# provide VARIABLE VALUE exports a variable to this stage, and to those that name it as a need.
+provide() {
+	export "$1=$2"
+	printf 'export %s=%q\n' "$1" "$2" >>"$scratch/$name.env"
+}
+
+# cannot_install PACKAGE... fails now, instead of in a test much later.
+cannot_install() {
+	echo "missing: $*. Install that, or skip its tests with HOLDFAST_TEST_STRICT= .ci/run" >&2
+	[ -z "$HOLDFAST_TEST_STRICT" ]
+}
+
+# from_debian PACKAGE... waits for other stages' installations, since apt-get allows one at a time.
+from_debian() {
+	if command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; then
+		echo "installing $*"
+		retry flock --close "$scratch/apt.lock" apt-get update -qq
+		retry flock --close "$scratch/apt.lock" apt-get install -qq -y --no-install-recommends "$@" >/dev/null
+	else
+		cannot_install "$@"
+	fi
+}
+
+# need_programs PROGRAM:PACKAGE... installs the packages of the programs that are not in PATH.
+need_programs() {
+	local program missing=()
+	for program; do
+		command -v "${program%:*}" >/dev/null || missing+=("${program#*:}")
+	done
+	[ ${#missing[@]} = 0 ] || from_debian "${missing[@]}"
+}
+
+# from_conda_forge VARIABLE PROGRAM PACKAGE installs a program that Debian does not package, and
+# provides its path in the variable, unless that is set.
+from_conda_forge() {
+	local variable=$1 program=$2 package=$3
+	if [ -n "${!variable:-}" ]; then return; fi
+	if command -v micromamba >/dev/null; then
+		retry flock "$scratch/conda.lock" \
+			micromamba create --quiet --yes --prefix "$scratch/$variable" --override-channels --channel conda-forge "$package"
+		provide "$variable" "$scratch/$variable/bin/$program"
+	else
+		cannot_install "micromamba, or $package with its path in $variable"
+	fi
+}
+
+stage-modules() { retry go mod download; }
+
+# Stages that compile Go need this one, since concurrent go commands would each compile its packages.
+stage-binary() {
+	mkdir "$scratch/bin"
+	if [ -n "${HOLDFAST_BIN:-}" ]; then
+		cp "$HOLDFAST_BIN" "$scratch/bin/holdfast"
+	else
+		go build -o "$scratch/bin/holdfast" ./cmd/holdfast
+	fi
+}
+
+stage-jepsen() { go build -o "$scratch/jepsen" ./jepsen; }
+
+stage-postgres() {
+	command -v postgres || compgen -G '/usr/lib/postgresql/*/bin/postgres' || from_debian postgresql
+	[ -x /usr/sbin/pgbouncer ] || need_programs pgbouncer:pgbouncer
+}
+
+stage-chromium() { need_programs chromium:chromium; }
+
+# The alerts are tested by Prometheus, and large values against a real S3 server.
+stage-servers() {
+	need_programs promtool:prometheus prometheus:prometheus ip:iproute2 systemd-analyze:systemd
+	command -v weed || from_conda_forge HOLDFAST_TEST_WEED weed seaweedfs
+}
+
+stage-interpreters() {
+	need_programs python3:python3 node:nodejs npm:npm
+	python3 -m pip --version || from_debian python3-pip
+	python3 -m ensurepip --version || from_debian python3-venv
+}
+
+stage-helm() { from_conda_forge HELM helm kubernetes-helm=4.2; }
+
+stage-newest-python() { from_conda_forge NEWEST_PYTHON python python=3.15; }
+
+stage-newest-node() { from_conda_forge NEWEST_NODE node nodejs=26; }
+
+stage-oldest-python() { from_conda_forge OLDEST_PYTHON python python=3.10; }
+
+stage-oldest-node() { from_conda_forge OLDEST_NODE node nodejs=20; }
+
+install_newest_go() { from_conda_forge NEWEST_GO go go-nocgo=1.27; }
+
+# Compiling buf takes minutes, so this installs its makers' build of the version in tools/go.mod.
+stage-buf() {
+	local version
+	if [ -n "${BUF:-}" ] || ! command -v npm; then return; fi
+	version=$(retry go list -modfile=tools/go.mod -m -f '{{.Version}}' github.com/bufbuild/buf)
+	retry npm install --prefix "$scratch/buf" --ignore-scripts --no-audit --no-fund --loglevel=error "@bufbuild/buf@${version#v}"
+	provide BUF "$scratch/buf/node_modules/.bin/buf"
+}
+
+# The console's tests run axe-core in the browser. It is installed outside the checkout, which other tests walk.
+stage-axe() {
+	if [ -n "${HOLDFAST_TEST_AXE:-}" ]; then return; fi
+	if command -v npm; then
+		mkdir "$scratch/axe"
+		cp internal/app/console/package{,-lock}.json "$scratch/axe"
+		cd "$scratch/axe"
+		retry npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+		provide HOLDFAST_TEST_AXE "$scratch/axe/node_modules/axe-core/axe.min.js"
+	else
+		cannot_install "npm, or axe-core with the path of axe.min.js in HOLDFAST_TEST_AXE"
+	fi
+}
