@@ -1,3 +1,5 @@
+//go:build slow
+
 package architecture
 
 import (
@@ -67,6 +69,10 @@ func anchors(content string) map[string]bool {
 // brokenLinks returns the relative links that lead nowhere. exists tells
 // whether there is a file or folder.
 func brokenLinks(documents map[string]string, exists func(path string) bool) []string {
+	anchorsOf := make(map[string]map[string]bool)
+	for name, content := range documents {
+		anchorsOf[name] = anchors(content)
+	}
 	var broken []string
 	for name, content := range documents {
 		text := codeSpan.ReplaceAllString(fencedBlock.ReplaceAllString(content, ""), "")
@@ -81,7 +87,7 @@ func brokenLinks(documents map[string]string, exists func(path string) bool) []s
 			}
 			if !exists(path) {
 				broken = append(broken, fmt.Sprintf("%s: there is no %s", name, match[1]))
-			} else if anchor != "" && !anchors(documents[path])[anchor] {
+			} else if anchor != "" && !anchorsOf[path][anchor] {
 				broken = append(broken, fmt.Sprintf("%s: %s has no heading for #%s", name, path, anchor))
 			}
 		}

@@ -1,3 +1,5 @@
+//go:build slow
+
 package architecture
 
 import (
@@ -11,7 +13,7 @@ var maySkip = []string{
 	"internal/app/console/screenshots_test.go", // writes files on request
 	"internal/e2e/release_record_test.go",      // writes files on request
 	"internal/testkit/prereqtest/prereqtest.go",
-	"internal/testkit/release/releasetest/releasetest.go", // writes files on request
+	"internal/testkit/release/releasetest/releasetest.go", // writes files on request, and selects releases
 	"internal/testkit/slowtest/slowtest.go",
 	"registry/json_canonical_test.go", // a generated case that does not apply
 	"transport/peer_client_test.go",   // another process took the port
