@@ -5,7 +5,8 @@ import { type ConnectionOptions, Holdfast } from "holdfast-sdk";
 import { Fixture, proxy, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
-const dispatcherKey = Symbol.for("undici.globalDispatcher.1");
+const undiciVersion = Number.parseInt(process.versions.undici ?? "");
+const dispatcherKey = Symbol.for(`undici.globalDispatcher.${undiciVersion < 8 ? 1 : 2}`);
 for (const name of Object.keys(process.env))
   if (/^https?_proxy$/i.test(name)) Reflect.deleteProperty(process.env, name);
 
