@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -66,7 +67,7 @@ func serveTLS(t *testing.T, a authority, answer answerFunc, options ...grpc.Serv
 		t.Fatal(err)
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*source.Certificate()}, ClientCAs: source.Roots(), ClientAuth: tls.VerifyClientCertIfGiven}
-	return serveFakeNode(t, listenLoopback(t), answer, append(options, grpc.Creds(credentials.NewTLS(config)))...)
+	return serveFakeNode(t, sockettest.Listen(t), answer, append(options, grpc.Creds(credentials.NewTLS(config)))...)
 }
 
 // caller returns who a call says that it is from: the name of the certificate,

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -90,7 +91,7 @@ func TestFollowingTheLeader(t *testing.T) {
 		}
 		mustHave(t, []*fakeNode{follower, leader}, 4, 0)
 	})
-	t.Run("SilentLeaderIsLeftAlone", func(t *testing.T) {
+	sockettest.RunSimulated(t, "SilentLeaderIsLeftAlone", func(t *testing.T) {
 		leader := newFakeNode(t, hang(t))
 		follower := newFakeNode(t, ok(named(leader.addr, 1)))
 		c := mustDial(t, []string{follower.addr}, WithAttemptTimeout(400*time.Millisecond))
@@ -137,7 +138,7 @@ func TestFollowingTheLeader(t *testing.T) {
 		mustCall(t, c, readCall)
 		mustHave(t, []*fakeNode{next}, 1)
 	})
-	t.Run("FormerLeaderOfAnotherClusterIsLeft", func(t *testing.T) {
+	sockettest.RunSimulated(t, "FormerLeaderOfAnotherClusterIsLeft", func(t *testing.T) {
 		leader := newFakeNode(t, nil)
 		leader.setAnswer(ok(named(leader.addr, 1)))
 		old := newFakeNode(t, ok(named(leader.addr, 1)))

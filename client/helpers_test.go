@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -44,7 +45,7 @@ type fakeNode struct {
 
 func newFakeNode(t *testing.T, answer answerFunc) *fakeNode {
 	t.Helper()
-	return serveFakeNode(t, listenLoopback(t), answer)
+	return serveFakeNode(t, sockettest.Listen(t), answer)
 }
 
 func serveFakeNode(t *testing.T, listener net.Listener, answer answerFunc, options ...grpc.ServerOption) *fakeNode {
@@ -156,16 +157,6 @@ func failure(code registry.Code) *registry.Error {
 	return registry.Errorf(code, registry.Fields{}, "made up: %s", code)
 }
 
-func listenLoopback(t *testing.T) net.Listener {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { listener.Close() })
-	return listener
-}
-
 // onRetry is the option that runs a function as soon as the client has decided
 // to try a call again, just before it waits.
 func onRetry(do func()) Option {
@@ -187,7 +178,7 @@ func (h retryHandler) Handle(context.Context, slog.Record) error {
 // closedPort is an address that refuses connections.
 func closedPort(t *testing.T) string {
 	t.Helper()
-	listener := listenLoopback(t)
+	listener := sockettest.Listen(t)
 	listener.Close()
 	return listener.Addr().String()
 }
@@ -202,7 +193,7 @@ func mustDial(t *testing.T, addrs []string, opts ...Option) *Client {
 // mustDialSessions is mustDial with sessions.
 func mustDialSessions(t *testing.T, addrs []string, opts ...Option) *Client {
 	t.Helper()
-	opts = append([]Option{WithRetryTimeout(patience), WithAttemptTimeout(patience)}, opts...)
+	opts = append([]Option{withNetworkOf(t), WithRetryTimeout(patience), WithAttemptTimeout(patience)}, opts...)
 	c, err := Dial(addrs, opts...)
 	if err != nil {
 		t.Fatal(err)
@@ -210,6 +201,19 @@ func mustDialSessions(t *testing.T, addrs []string, opts ...Option) *Client {
 	t.Cleanup(func() { c.Close() })
 	return c
 }
+
+// withNetworkOf connects a client to the simulated network of t, if it has one.
+func withNetworkOf(t *testing.T) Option {
+	if !sockettest.IsSimulated(t) {
+		return WithDialOptions()
+	}
+	return WithDialOptions(onlyDials{grpc.WithContextDialer(sockettest.Dialer(t))})
+}
+
+// onlyDials marks a dial option that leaves pipelining enabled.
+type onlyDials struct{ grpc.DialOption }
+
+func (onlyDials) OnlyDials() {}
 
 func addrsOf(nodes []*fakeNode) []string {
 	var addrs []string
@@ -263,7 +267,7 @@ func readCall(ctx context.Context, c *Client) error {
 // counts them.
 func cutAfterHeaders(t *testing.T) (addr string, headers func() int) {
 	t.Helper()
-	listener := listenLoopback(t)
+	listener := sockettest.Listen(t)
 	var mu sync.Mutex
 	count := 0
 	go func() {

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
@@ -134,6 +135,7 @@ func leaseOf(owner string) registry.ProcessLease {
 }
 
 func TestTheContextOfALease(t *testing.T) {
+	t.Parallel()
 	type key struct{}
 	n := newLeaseNode(t)
 	var answer registry.AnswerInfo
@@ -343,47 +345,49 @@ func TestManyHandles(t *testing.T) {
 
 // TestALeaseOfTheRegistryInMemory is how a program tests itself.
 func TestALeaseOfTheRegistryInMemory(t *testing.T) {
-	r := memory.New()
-	input := registry.ProcessInput{Kind: registry.InputExternal}
-	_, err := r.RegisterProcess(t.Context(), registry.ProcessRegistration{ID: "p", Input: input, Identity: registry.DeriveIdentity(input),
-		Disposition: registry.Rerunnable, Fencing: registry.FencingRequired})
-	if err != nil {
-		t.Fatal(err)
-	}
-	first, second := LocalOwner("first"), LocalOwner("second")
-	l, err := Claim(t.Context(), r, "p", first, 300*time.Millisecond)
-	if err != nil {
-		t.Fatal(err)
-	}
-	claimed := l.Lease()
-	for deadline := time.Now().Add(patience); l.Lease().ExpiresAtMs < claimed.ExpiresAtMs+900; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) || l.Err() != nil {
-			t.Fatalf("renewed until %d only: %v", l.Lease().ExpiresAtMs, l.Err())
+	simtime.Test(t, func(t *testing.T) {
+		r := memory.New()
+		input := registry.ProcessInput{Kind: registry.InputExternal}
+		_, err := r.RegisterProcess(t.Context(), registry.ProcessRegistration{ID: "p", Input: input, Identity: registry.DeriveIdentity(input),
+			Disposition: registry.Rerunnable, Fencing: registry.FencingRequired})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	var busy *BusyError
-	if _, err := Claim(t.Context(), r, "p", second, ttl); !errors.As(err, &busy) || busy.Holder.FencingToken != l.Lease().FencingToken {
-		t.Fatalf("the second claim: %v", err)
-	}
-	if _, err := l.RecordFirstStarted(t.Context(), 1); err != nil {
-		t.Error(err)
-	}
-	l.Close()
-	again, err := Claim(t.Context(), r, "p", first, ttl)
-	if err != nil || again.Lease().FencingToken != l.Lease().FencingToken || again.Lease().LeaseToken != l.Lease().LeaseToken {
-		t.Fatalf("the same incarnation: %v", err)
-	}
-	if err := again.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	next, err := Claim(t.Context(), r, "p", second, ttl, WithReclaim())
-	if err != nil || next.Lease().FencingToken <= l.Lease().FencingToken {
-		t.Fatalf("after the release: %v", err)
-	}
-	defer next.Close()
-	if _, err := next.CompleteProcess(t.Context(), registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}); err != nil {
-		t.Error(err)
-	}
+		first, second := LocalOwner("first"), LocalOwner("second")
+		l, err := Claim(t.Context(), r, "p", first, 300*time.Millisecond)
+		if err != nil {
+			t.Fatal(err)
+		}
+		claimed := l.Lease()
+		for deadline := time.Now().Add(patience); l.Lease().ExpiresAtMs < claimed.ExpiresAtMs+900; time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) || l.Err() != nil {
+				t.Fatalf("renewed until %d only: %v", l.Lease().ExpiresAtMs, l.Err())
+			}
+		}
+		var busy *BusyError
+		if _, err := Claim(t.Context(), r, "p", second, ttl); !errors.As(err, &busy) || busy.Holder.FencingToken != l.Lease().FencingToken {
+			t.Fatalf("the second claim: %v", err)
+		}
+		if _, err := l.RecordFirstStarted(t.Context(), 1); err != nil {
+			t.Error(err)
+		}
+		l.Close()
+		again, err := Claim(t.Context(), r, "p", first, ttl)
+		if err != nil || again.Lease().FencingToken != l.Lease().FencingToken || again.Lease().LeaseToken != l.Lease().LeaseToken {
+			t.Fatalf("the same incarnation: %v", err)
+		}
+		if err := again.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		next, err := Claim(t.Context(), r, "p", second, ttl, WithReclaim())
+		if err != nil || next.Lease().FencingToken <= l.Lease().FencingToken {
+			t.Fatalf("after the release: %v", err)
+		}
+		defer next.Close()
+		if _, err := next.CompleteProcess(t.Context(), registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func ExampleBusyError() {

@@ -110,6 +110,7 @@ func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
 // TestALeaseThatIsNotRenewedEnds walks along the drawing of the package
 // comment.
 func TestALeaseThatIsNotRenewedEnds(t *testing.T) {
+	t.Parallel()
 	n := newLeaseNode(t)
 	n.on(&pb.RenewProcessLeaseRequest{}, refuse(registry.AnswerInfo{}, failure(registry.CodeInternal)))
 	l := n.claim(t)
@@ -150,6 +151,7 @@ func TestALeaseThatIsNotRenewedEnds(t *testing.T) {
 // TestAPauseIsNoticedAtTheFirstStep: while nothing ran, no timer fired either;
 // only the boot clock went on.
 func TestAPauseIsNoticedAtTheFirstStep(t *testing.T) {
+	t.Parallel()
 	const pause = time.Hour
 	for name, step := range map[string]func(ctx context.Context, l *Lease) error{
 		"Err":     func(_ context.Context, l *Lease) error { return l.Err() },

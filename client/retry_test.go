@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire/wiretest"
@@ -118,7 +119,7 @@ func TestOverloaded(t *testing.T) {
 }
 
 func TestGivingUp(t *testing.T) {
-	t.Run("RetryTimeoutEndsWithTheLastError", func(t *testing.T) {
+	sockettest.RunSimulated(t, "RetryTimeoutEndsWithTheLastError", func(t *testing.T) {
 		node := newFakeNode(t, refuse(registry.AnswerInfo{}, failure(registry.CodeNotLeader)))
 		err := writeCall(t.Context(), mustDial(t, []string{node.addr}, WithRetryTimeout(300*time.Millisecond)))
 		if failed := mustBe(t, err, registry.CodeNotLeader); !failed.Definite() {
@@ -172,16 +173,16 @@ func TestNothingWasSent(t *testing.T) {
 		}
 		mustHave(t, []*fakeNode{node}, 2)
 	})
-	t.Run("BlackHoleWhileConnectingIsDefinite", func(t *testing.T) {
+	sockettest.RunSimulated(t, "BlackHoleWhileConnectingIsDefinite", func(t *testing.T) {
 		node := newFakeNode(t, ok(registry.AnswerInfo{}))
 		hole := closedPort(t)
+		dial := sockettest.Dialer(t)
 		dialer := func(ctx context.Context, addr string) (net.Conn, error) {
 			if addr == hole {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			var d net.Dialer
-			return d.DialContext(ctx, "tcp", addr)
+			return dial(ctx, addr)
 		}
 		const timeout = 2 * time.Second
 		c := mustDial(t, []string{hole, node.addr}, WithAttemptTimeout(timeout), WithDialOptions(grpc.WithContextDialer(dialer)))
@@ -245,7 +246,7 @@ func TestSentAndNotAnswered(t *testing.T) {
 		}
 		mustHave(t, []*fakeNode{node}, 1)
 	})
-	t.Run("AttemptTimeoutOfAWriteIsUnknownAndNotRepeated", func(t *testing.T) {
+	sockettest.RunSimulated(t, "AttemptTimeoutOfAWriteIsUnknownAndNotRepeated", func(t *testing.T) {
 		nodes := []*fakeNode{newFakeNode(t, hang(t)), newFakeNode(t, ok(registry.AnswerInfo{}))}
 		err := writeCall(t.Context(), mustDial(t, addrsOf(nodes), WithAttemptTimeout(300*time.Millisecond)))
 		mustBe(t, err, registry.CodeOutcomeUnknown)
@@ -254,7 +255,7 @@ func TestSentAndNotAnswered(t *testing.T) {
 		}
 		mustHave(t, nodes, 1, 0)
 	})
-	t.Run("AttemptTimeoutOfAReadGoesOnToTheNextAddress", func(t *testing.T) {
+	sockettest.RunSimulated(t, "AttemptTimeoutOfAReadGoesOnToTheNextAddress", func(t *testing.T) {
 		nodes := []*fakeNode{newFakeNode(t, hang(t)), newFakeNode(t, ok(registry.AnswerInfo{}))}
 		if err := readCall(t.Context(), mustDial(t, addrsOf(nodes), WithAttemptTimeout(300*time.Millisecond))); err != nil {
 			t.Fatal(err)
@@ -275,7 +276,7 @@ func TestSentAndNotAnswered(t *testing.T) {
 		}
 		mustHave(t, []*fakeNode{node}, 1)
 	})
-	t.Run("DeadlineOfAWriteIsUnknownAndNamed", func(t *testing.T) {
+	sockettest.RunSimulated(t, "DeadlineOfAWriteIsUnknownAndNamed", func(t *testing.T) {
 		node := newFakeNode(t, hang(t))
 		c := mustDial(t, []string{node.addr})
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -286,7 +287,7 @@ func TestSentAndNotAnswered(t *testing.T) {
 			t.Errorf("%v does not match context.DeadlineExceeded", err)
 		}
 	})
-	t.Run("ServerThatIsEarlierAtTheDeadlineMakesNoDifference", func(t *testing.T) {
+	sockettest.RunSimulated(t, "ServerThatIsEarlierAtTheDeadlineMakesNoDifference", func(t *testing.T) {
 		node := newFakeNode(t, func(ctx context.Context, _ proto.Message) (proto.Message, registry.AnswerInfo, error) {
 			deadline, _ := ctx.Deadline()
 			<-time.After(time.Until(deadline) - deadlineSlack/2)
@@ -300,7 +301,7 @@ func TestSentAndNotAnswered(t *testing.T) {
 			t.Errorf("%v does not match context.DeadlineExceeded", err)
 		}
 	})
-	t.Run("LongCallsHaveNoAttemptTimeout", func(t *testing.T) {
+	sockettest.RunSimulated(t, "LongCallsHaveNoAttemptTimeout", func(t *testing.T) {
 		release := make(chan struct{})
 		node := newFakeNode(t, func(ctx context.Context, _ proto.Message) (proto.Message, registry.AnswerInfo, error) {
 			if _, bounded := ctx.Deadline(); bounded {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -107,7 +108,7 @@ func TestAStampedWriteIsTriedAgainUntilItIsAnswered(t *testing.T) {
 			t.Errorf("stamps %v", s.seen)
 		}
 	})
-	t.Run("after a try that was not answered in time", func(t *testing.T) {
+	sockettest.RunSimulated(t, "after a try that was not answered in time", func(t *testing.T) {
 		s := new(stamps)
 		silence := hang(t)
 		silent := newFakeNode(t, func(ctx context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
@@ -142,7 +143,7 @@ func TestAnEarlierTryMakesTheOutcomeUnknown(t *testing.T) {
 		{registry.CodeNotFound, registry.CodeNotFound},
 		{registry.CodeTerminal, registry.CodeTerminal},
 	} {
-		t.Run(c.code.String(), func(t *testing.T) {
+		sockettest.RunSimulated(t, c.code.String(), func(t *testing.T) {
 			s := &stamps{answer: func(n int, _ *pb.SessionStamp) error {
 				if n == 1 {
 					return failure(registry.CodeOutcomeUnknown)
@@ -206,18 +207,20 @@ func TestWritesAvoidAFullSessionUntilItsFloorRises(t *testing.T) {
 }
 
 func TestASessionThatCannotBeOpenedLeavesTheWriteUnsent(t *testing.T) {
-	for _, code := range []registry.Code{registry.CodeOverloaded, registry.CodeNoLeader, registry.CodeOutcomeUnknown} {
-		s := &stamps{open: func(int) error { return failure(code) }}
-		node := newFakeNode(t, s.call)
-		err := writeCall(t.Context(), mustDialSessions(t, []string{node.addr}, WithRetryTimeout(200*time.Millisecond)))
-		var failed *registry.Error
-		if !errors.As(err, &failed) || !failed.Definite() || len(s.seen) != 0 {
-			t.Errorf("%v: %v, definite %v, after %d writes", code, err, registry.IsDefinite(err), len(s.seen))
+	sockettest.Simulate(t, func(t *testing.T) {
+		for _, code := range []registry.Code{registry.CodeOverloaded, registry.CodeNoLeader, registry.CodeOutcomeUnknown} {
+			s := &stamps{open: func(int) error { return failure(code) }}
+			node := newFakeNode(t, s.call)
+			err := writeCall(t.Context(), mustDialSessions(t, []string{node.addr}, WithRetryTimeout(200*time.Millisecond)))
+			var failed *registry.Error
+			if !errors.As(err, &failed) || !failed.Definite() || len(s.seen) != 0 {
+				t.Errorf("%v: %v, definite %v, after %d writes", code, err, registry.IsDefinite(err), len(s.seen))
+			}
+			if s.opened < 2 {
+				t.Errorf("%v: opened %d times", code, s.opened)
+			}
 		}
-		if s.opened < 2 {
-			t.Errorf("%v: opened %d times", code, s.opened)
-		}
-	}
+	})
 }
 
 func TestFloorsRiseOnceAllWritesBelowAreAnswered(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -12,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -33,7 +33,7 @@ type fakeStreams struct {
 
 func newFakeStreams(t *testing.T, f *fakeStreams) *fakeStreams {
 	t.Helper()
-	var listener net.Listener = listenLoopback(t)
+	listener := sockettest.Listen(t)
 	f.addr = listener.Addr().String()
 	server := grpc.NewServer()
 	pb.RegisterWatchesServer(server, f)
@@ -247,6 +247,7 @@ func TestTheNextPageIsAskedForWhenOneWasRead(t *testing.T) {
 }
 
 func TestWhichEndsOfAWatchAreTriedAgain(t *testing.T) {
+	t.Parallel()
 	refusal := func(code registry.Code, field string) error {
 		return registry.Errorf(code, registry.Fields{Field: field}, "as the test wants it")
 	}
@@ -346,6 +347,7 @@ func TestAServerWithoutStreamsSaysSo(t *testing.T) {
 // TestANodeThatSaysNothingIsLeft has one that takes streams and is silent, as a
 // node does that is stopped, or behind a network that swallows everything.
 func TestANodeThatSaysNothingIsLeft(t *testing.T) {
+	t.Parallel()
 	silent := newFakeStreams(t, &fakeStreams{
 		events: func(_ int, stream eventsServer) error {
 			<-stream.Context().Done()
@@ -439,6 +441,7 @@ func TestTheCursorOfAFeedNeverLosesAChange(t *testing.T) {
 
 // TestCompactedIsFinalWhenAllAddressesSaySo: windows differ from node to node.
 func TestCompactedIsFinalWhenAllAddressesSaySo(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	compacted := func(int, registry.ChangeCursor, grpc.ServerStreamingServer[pb.WatchChangesResponse]) error {

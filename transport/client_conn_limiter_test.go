@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -215,28 +216,30 @@ func FuzzClientConn(f *testing.F) {
 
 // TestAConnectionOfNobodyIsCut: a call without a caller would keep it busy for ever.
 func TestAConnectionOfNobodyIsCut(t *testing.T) {
-	for _, known := range []bool{false, true} {
-		c := newClients(Limits{}.Filled(), NewMetrics(), slog.New(slog.DiscardHandler))
-		c.identified, c.identifyTimeout = true, 10*time.Millisecond
-		near, far := net.Pipe()
-		defer far.Close()
-		conn, refused := c.admit(near)
-		if refused != nil {
-			t.Fatal(refused)
-		}
-		conn.known.Store(known)
-		conn.mu.Lock()
-		conn.begin(1)
-		conn.mu.Unlock()
-		select {
-		case <-conn.done:
-			if known {
-				t.Error("the connection of somebody known was cut")
+	simtime.Test(t, func(t *testing.T) {
+		for _, known := range []bool{false, true} {
+			c := newClients(Limits{}.Filled(), NewMetrics(), slog.New(slog.DiscardHandler))
+			c.identified, c.identifyTimeout = true, 10*time.Millisecond
+			near, far := net.Pipe()
+			defer far.Close()
+			conn, refused := c.admit(near)
+			if refused != nil {
+				t.Fatal(refused)
 			}
-		case <-time.After(map[bool]time.Duration{true: 100 * time.Millisecond, false: patience}[known]):
-			if !known {
-				t.Error("the connection of nobody stands")
+			conn.known.Store(known)
+			conn.mu.Lock()
+			conn.begin(1)
+			conn.mu.Unlock()
+			select {
+			case <-conn.done:
+				if known {
+					t.Error("the connection of somebody known was cut")
+				}
+			case <-time.After(map[bool]time.Duration{true: 100 * time.Millisecond, false: patience}[known]):
+				if !known {
+					t.Error("the connection of nobody stands")
+				}
 			}
 		}
-	}
+	})
 }

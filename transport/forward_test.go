@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -138,9 +140,11 @@ func checkNoLeader(t *testing.T, to *callTo, leaderID string) {
 }
 
 func TestNoLeaderIsDefinite(t *testing.T) {
-	follower := newFake("follower", false)
-	_, addr := serveConfig(t, ServerConfig{Backend: follower, Leader: atLeader{err: errors.New("an election is on")}})
-	checkNoLeader(t, newCallTo(t, addr), "")
+	sockettest.Simulate(t, func(t *testing.T) {
+		follower := newFake("follower", false)
+		_, addr := serveConfig(t, ServerConfig{Backend: follower, Leader: atLeader{err: errors.New("an election is on")}})
+		checkNoLeader(t, newCallTo(t, addr), "")
+	})
 }
 
 // electing is a LeaderConns during an election: there is a connection once it is won.
@@ -219,41 +223,45 @@ func (silent) LeaderChanged() <-chan struct{} { return nil }
 func (s silent) LeaderSilence() time.Duration { return time.Duration(s) }
 
 func TestHowLongCallsWaitForALeader(t *testing.T) {
-	read, list, claim := &pb.GetProcessRequest{}, &pb.ListProcessesRequest{}, &pb.ClaimNextRequest{WaitMs: 20_000}
-	for _, test := range []struct {
-		name    string
-		request any
-		silence time.Duration
-		// left is how much time the caller gives, 0 for any.
-		left, want time.Duration
-	}{
-		{"a read", read, 0, 0, leaderWait},
-		{"a while after the last leader", read, time.Second, 0, leaderWait - time.Second},
-		{"long after it", read, time.Minute, 0, 0},
-		{"with little time", read, 0, 2 * time.Second, 2*time.Second - answerTime},
-		{"with hardly any", read, 0, answerTime / 2, 0},
-		{"a list", list, 0, 0, 0},
-		{"a call that waits for work", claim, 0, 22 * time.Second, 2*time.Second - answerTime},
-	} {
-		ctx := t.Context()
-		if test.left > 0 {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, test.left)
-			defer cancel()
+	simtime.Test(t, func(t *testing.T) {
+		read, list, claim := &pb.GetProcessRequest{}, &pb.ListProcessesRequest{}, &pb.ClaimNextRequest{WaitMs: 20_000}
+		for _, test := range []struct {
+			name    string
+			request any
+			silence time.Duration
+			// left is how much time the caller gives, 0 for any.
+			left, want time.Duration
+		}{
+			{"a read", read, 0, 0, leaderWait},
+			{"a while after the last leader", read, time.Second, 0, leaderWait - time.Second},
+			{"long after it", read, time.Minute, 0, 0},
+			{"with little time", read, 0, 2 * time.Second, 2*time.Second - answerTime},
+			{"with hardly any", read, 0, answerTime / 2, 0},
+			{"a list", list, 0, 0, 0},
+			{"a call that waits for work", claim, 0, 22 * time.Second, 2*time.Second - answerTime},
+		} {
+			ctx := t.Context()
+			if test.left > 0 {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, test.left)
+				defer cancel()
+			}
+			got := max(0, (&forwarder{conns: silent(test.silence)}).patience(ctx, test.request))
+			if got > test.want || got < test.want-answerTime/2 {
+				t.Errorf("%s waits for %v, want %v", test.name, got, test.want)
+			}
 		}
-		got := max(0, (&forwarder{conns: silent(test.silence)}).patience(ctx, test.request))
-		if got > test.want || got < test.want-answerTime/2 {
-			t.Errorf("%s waits for %v, want %v", test.name, got, test.want)
-		}
-	}
+	})
 }
 
 func TestUnreachableLeaderIsDefinite(t *testing.T) {
-	gone := listenLoopback(t)
-	gone.Close()
-	follower := newFake("follower", false)
-	_, addr := serveConfig(t, ServerConfig{Backend: follower, Leader: atLeader{conn: newCallTo(t, gone.Addr().String()).ClientConn}})
-	checkNoLeader(t, newCallTo(t, addr), "leader")
+	sockettest.Simulate(t, func(t *testing.T) {
+		gone := sockettest.Listen(t)
+		gone.Close()
+		follower := newFake("follower", false)
+		_, addr := serveConfig(t, ServerConfig{Backend: follower, Leader: atLeader{conn: newCallTo(t, gone.Addr().String()).ClientConn}})
+		checkNoLeader(t, newCallTo(t, addr), "leader")
+	})
 }
 
 func TestCutConnectionToTheLeaderLeavesWritesUnknown(t *testing.T) {
@@ -264,7 +272,7 @@ func TestCutConnectionToTheLeaderLeavesWritesUnknown(t *testing.T) {
 		"GetProcess":         registry.CodeNoLeader,
 		"ListNonTerminal":    registry.CodeNoLeader,
 	} {
-		t.Run(method, func(t *testing.T) {
+		sockettest.RunSimulated(t, method, func(t *testing.T) {
 			nodes := newTwoNodes(t)
 			stopped := make(chan struct{})
 			nodes.leader.set(nil, func(ctx context.Context) {

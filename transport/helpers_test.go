@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 )
 
 // patience is how long a test waits for an event that must come.
@@ -156,7 +158,7 @@ type testNode struct {
 
 func newTestNode(t *testing.T, id string, change func(*Config)) *testNode {
 	t.Helper()
-	return newTestNodeOn(t, listenLoopback(t), id, change)
+	return newTestNodeOn(t, sockettest.Listen(t), id, change)
 }
 
 func newTestNodeOn(t *testing.T, inner net.Listener, id string, change func(*Config)) *testNode {
@@ -179,20 +181,10 @@ func newTestNodeOn(t *testing.T, inner net.Listener, id string, change func(*Con
 
 func (n *testNode) address() string { return n.Addr().String() }
 
-func listenLoopback(t *testing.T) net.Listener {
-	t.Helper()
-	inner, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { inner.Close() })
-	return inner
-}
-
 // dialTCP connects without a preface.
 func dialTCP(t *testing.T, addr string) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
+	conn, err := sockettest.Dialer(t)(t.Context(), addr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 )
 
 // TestRequestsOverHTTPCountToTheLimits has two requests under way, of which the
@@ -24,7 +26,7 @@ func TestRequestsOverHTTPCountToTheLimits(t *testing.T) {
 		arrived <- struct{}{}
 		<-answer
 	})}
-	listener := node.HTTP(site, listenLoopback(t))
+	listener := node.HTTP(site, sockettest.Listen(t))
 	go site.Serve(listener)
 	t.Cleanup(func() { site.Close() })
 	ask := func() int {

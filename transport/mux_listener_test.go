@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 )
 
 func TestListener(t *testing.T) {
@@ -67,7 +68,7 @@ func TestListener(t *testing.T) {
 		}
 		node.log.await(t, "level=WARN", "this node has no certificates")
 	})
-	t.Run("SlowPeersDoNotBlockOthersAndAreCutAtTheDeadline", func(t *testing.T) {
+	sockettest.RunSimulated(t, "SlowPeersDoNotBlockOthersAndAreCutAtTheDeadline", func(t *testing.T) {
 		node := newTestNode(t, "n1", func(c *Config) { c.HandshakeTimeout = 2 * time.Second })
 		begin := time.Now()
 		var slow []net.Conn
@@ -100,7 +101,7 @@ func TestListener(t *testing.T) {
 		mustWrite(t, other, "PR")
 		mustAccept(t, waiting)
 	})
-	t.Run("ClientsOverTheLimitAreCutAndNodesAreNot", func(t *testing.T) {
+	sockettest.RunSimulated(t, "ClientsOverTheLimitAreCutAndNodesAreNot", func(t *testing.T) {
 		n1 := newTestNode(t, "n1", func(c *Config) { c.Limits.Connections = 4 })
 		client := func() (dialed, arrived net.Conn) {
 			waiting := acceptOne(t, n1.Public())
@@ -128,7 +129,7 @@ func TestListener(t *testing.T) {
 		mustWrite(t, client, "PR")
 		mustBeCut(t, client)
 	})
-	t.Run("AcceptedConnectionHasNoDeadline", func(t *testing.T) {
+	sockettest.RunSimulated(t, "AcceptedConnectionHasNoDeadline", func(t *testing.T) {
 		const timeout = 150 * time.Millisecond
 		short := func(c *Config) { c.HandshakeTimeout = timeout }
 		n1, n2 := newTestNode(t, "n1", short), newTestNode(t, "n2", short)
@@ -198,7 +199,7 @@ func TestListenerClose(t *testing.T) {
 		}
 	})
 	t.Run("EndsADialUnderWay", func(t *testing.T) {
-		mute := listenLoopback(t)
+		mute := sockettest.Listen(t)
 		arrived := acceptOne(t, mute)
 		node := newTestNode(t, "n1", func(c *Config) { c.HandshakeTimeout = time.Hour })
 		failed := make(chan error, 1)
@@ -246,7 +247,7 @@ func (f *flakyListener) Accept() (net.Conn, error) {
 }
 
 func TestListenerSurvivesFailuresToAccept(t *testing.T) {
-	node := newTestNodeOn(t, &flakyListener{Listener: listenLoopback(t), failures: 3}, "n1", nil)
+	node := newTestNodeOn(t, &flakyListener{Listener: sockettest.Listen(t), failures: 3}, "n1", nil)
 	waiting := acceptOne(t, node.Public())
 	mustWrite(t, dialTCP(t, node.address()), "PR")
 	mustAccept(t, waiting)

@@ -13,6 +13,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -88,7 +89,7 @@ func TestNodeConns(t *testing.T) {
 	})
 	t.Run("ClosedPortFailsAtOnceAndIsFoundWhenItComesBack", func(t *testing.T) {
 		n1 := newTestNode(t, "n1", nil)
-		inner := listenLoopback(t)
+		inner := sockettest.Listen(t)
 		addr := inner.Addr().String()
 		inner.Close()
 		conn := mustConn(t, newTestConns(t, n1), "n2", addr)

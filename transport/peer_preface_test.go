@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 )
 
 var sampleFrame = frame{kind: byte(PurposeRaft), hello: Hello{ClusterID: "c1", NodeID: "n1", InstanceID: "i1"}, proof: "p", last: "n2"}
@@ -235,6 +237,7 @@ func TestAStrangerLearnsNothingThatLetsHimIn(t *testing.T) {
 
 // TestARemovedNodeIsShutOut: it still knows the secret of the cluster.
 func TestARemovedNodeIsShutOut(t *testing.T) {
+	t.Parallel()
 	n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 	dialed, arrived := mustConnect(t, n1, n2, PurposeRaft)
 	n2.identity.remove("n1")
@@ -311,7 +314,7 @@ func TestDialerJudgesAnswers(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			inner, other := listenLoopback(t), newTestNode(t, "n2", nil)
+			inner, other := sockettest.Listen(t), newTestNode(t, "n2", nil)
 			go func() {
 				conn, err := inner.Accept()
 				if err != nil {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 )
 
 // raftTransport starts raft's own transport over the stream layer of a node.
@@ -111,7 +113,7 @@ func (zeroes) Read(p []byte) (int, error) { return len(p), nil }
 
 func TestRaftStreamDial(t *testing.T) {
 	t.Run("TimeoutBoundsAPeerThatNeverAnswers", func(t *testing.T) {
-		mute := listenLoopback(t)
+		mute := sockettest.Listen(t)
 		node := newTestNode(t, "n1", func(c *Config) { c.HandshakeTimeout = time.Hour })
 		node.identity.find("n2", mute.Addr().String())
 		stream := node.RaftStream()
@@ -122,7 +124,7 @@ func TestRaftStreamDial(t *testing.T) {
 		}
 	})
 	t.Run("HandshakeTimeoutBoundsItToo", func(t *testing.T) {
-		mute := listenLoopback(t)
+		mute := sockettest.Listen(t)
 		node := newTestNode(t, "n1", func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
 		node.identity.find("n2", mute.Addr().String())
 		stream := node.RaftStream()
@@ -131,7 +133,7 @@ func TestRaftStreamDial(t *testing.T) {
 		}
 	})
 	t.Run("EndsWhenTheStreamsAreClosed", func(t *testing.T) {
-		mute := listenLoopback(t)
+		mute := sockettest.Listen(t)
 		node := newTestNode(t, "n1", nil)
 		node.identity.find("n2", mute.Addr().String())
 		stream := node.RaftStream()
@@ -198,11 +200,11 @@ func TestClosedStreamsAreForgotten(t *testing.T) {
 
 func TestANodeIsFoundAtItsOtherAddress(t *testing.T) {
 	n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
-	closed := listenLoopback(t)
+	closed := sockettest.Listen(t)
 	closed.Close()
 	for name, first := range map[string]string{
 		"TheFirstIsClosed":        closed.Addr().String(),
-		"TheFirstNeverAnswers":    listenLoopback(t).Addr().String(),
+		"TheFirstNeverAnswers":    sockettest.Listen(t).Addr().String(),
 		"AnotherNodeIsAtTheFirst": newTestNode(t, "n3", nil).address(),
 	} {
 		t.Run(name, func(t *testing.T) {

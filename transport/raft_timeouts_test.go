@@ -2,11 +2,14 @@ package transport
 
 import (
 	"io"
+	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 )
 
 // stallingReader is a snapshot whose second half comes when it is let go.
@@ -36,6 +39,24 @@ func (s *stallingReader) Read(p []byte) (int, error) {
 	return s.second.Read(p)
 }
 
+// lateListener accepts connections that time out just after their deadline, as sockets do. The
+// reader of a snapshot retries until the deadline has passed, which would stop a simulated clock.
+type lateListener struct{ net.Listener }
+
+func (l lateListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return lateConn{conn}, err
+}
+
+type lateConn struct{ net.Conn }
+
+func (c lateConn) SetReadDeadline(deadline time.Time) error {
+	if !deadline.IsZero() {
+		deadline = deadline.Add(time.Nanosecond)
+	}
+	return c.Conn.SetReadDeadline(deadline)
+}
+
 // TestASnapshotThatStandsStill has a sender that hangs in the middle of a
 // snapshot. Raft reads it in its main loop.
 func TestASnapshotThatStandsStill(t *testing.T) {
@@ -47,7 +68,8 @@ func TestASnapshotThatStandsStill(t *testing.T) {
 	}
 	// install sends a snapshot that stalls, and returns what the reader got.
 	install := func(t *testing.T, stalled func(sender *raft.NetworkTransport, to raft.ServerAddress, goOn func())) read {
-		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", func(c *Config) { c.Silence = silence })
+		n1 := newTestNode(t, "n1", nil)
+		n2 := newTestNodeOn(t, lateListener{sockettest.Listen(t)}, "n2", func(c *Config) { c.Silence = silence })
 		n1.identity.find("n2", n2.address())
 		sender, receiver := raftTransport(t, n1), raftTransport(t, n2)
 		receiver.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil) })
@@ -79,13 +101,13 @@ func TestASnapshotThatStandsStill(t *testing.T) {
 			return read{}
 		}
 	}
-	t.Run("IsGivenUpWhenTheSenderIsSilent", func(t *testing.T) {
+	sockettest.RunSimulated(t, "IsGivenUpWhenTheSenderIsSilent", func(t *testing.T) {
 		r := install(t, func(*raft.NetworkTransport, raft.ServerAddress, func()) {})
 		if r.err == nil || r.bytes == 0 || r.bytes == size || r.took > 5*time.Second {
 			t.Errorf("%+v", r)
 		}
 	})
-	t.Run("IsWaitedForWhileTheSenderIsHeard", func(t *testing.T) {
+	sockettest.RunSimulated(t, "IsWaitedForWhileTheSenderIsHeard", func(t *testing.T) {
 		r := install(t, func(sender *raft.NetworkTransport, to raft.ServerAddress, goOn func()) {
 			for began := time.Now(); time.Since(began) < 5*silence; time.Sleep(silence / 10) {
 				heartbeat := &raft.AppendEntriesRequest{Term: 1, RPCHeader: raft.RPCHeader{Addr: []byte("n1")}}
@@ -104,6 +126,7 @@ func TestASnapshotThatStandsStill(t *testing.T) {
 // TestASnapshotMayBeReadSlowly has a receiver that reads nothing for a while, as
 // it does when its disk is busy. The buffers of the kernel are full by then.
 func TestASnapshotMayBeReadSlowly(t *testing.T) {
+	t.Parallel()
 	const size, silence = 64 << 20, 100 * time.Millisecond
 	n1, n2 := newTestNode(t, "n1", func(c *Config) { c.Silence = silence }), newTestNode(t, "n2", nil)
 	n1.identity.find("n2", n2.address())

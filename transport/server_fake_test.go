@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -143,7 +143,7 @@ func newFake(id string, leads bool) *fakeBackend {
 // serveConfig runs a server on loopback and returns where.
 func serveConfig(t *testing.T, config ServerConfig) (*Server, string) {
 	t.Helper()
-	listener := listenLoopback(t)
+	listener := sockettest.Listen(t)
 	server := NewServer(config)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
@@ -169,9 +169,7 @@ func newCallTo(t *testing.T, addr string, options ...grpc.DialOption) *callTo {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MaxMessageBytes)),
 		// Windows that grow take what nobody reads: up to 16 MiB of it.
 		grpc.WithStaticStreamWindowSize(64 << 10),
-		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		}),
+		grpc.WithContextDialer(sockettest.Dialer(t)),
 		grpc.WithUnaryInterceptor(to.dress),
 	}, options...)...)
 	if err != nil {

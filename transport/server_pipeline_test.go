@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/pipeline"
@@ -70,32 +71,34 @@ func openPipeline(t *testing.T, addr string) pb.Pipeline_CarryClient {
 }
 
 func TestCallsInAPipelineCountToTheLimits(t *testing.T) {
-	node, backend := serveClients(t, Limits{Calls: 6})
-	to := newCarriedTo(t, node.address(), backend)
-	arrived, answer := make(chan struct{}), make(chan struct{})
-	backend.set(nil, func(context.Context) {
-		arrived <- struct{}{}
-		<-answer
-	})
-	call := func() error {
-		_, err := to.registry().GetProcess(within(t), &pb.GetProcessRequest{ProcessId: "p"})
-		return err
-	}
-	answers := make(chan error, 2)
-	for range cap(answers) {
-		go func() { answers <- call() }()
-		<-arrived
-	}
-	// The stream is a call too.
-	if e := refused(t, call()); e.Code != registry.CodeOverloaded || e.Fields.Field != "calls" || *e.Fields.Value != 4 {
-		t.Errorf("a third call: %+v", e)
-	}
-	close(answer)
-	for range cap(answers) {
-		if err := <-answers; err != nil {
-			t.Error(err)
+	sockettest.Simulate(t, func(t *testing.T) {
+		node, backend := serveClients(t, Limits{Calls: 6})
+		to := newCarriedTo(t, node.address(), backend)
+		arrived, answer := make(chan struct{}), make(chan struct{})
+		backend.set(nil, func(context.Context) {
+			arrived <- struct{}{}
+			<-answer
+		})
+		call := func() error {
+			_, err := to.registry().GetProcess(within(t), &pb.GetProcessRequest{ProcessId: "p"})
+			return err
 		}
-	}
+		answers := make(chan error, 2)
+		for range cap(answers) {
+			go func() { answers <- call() }()
+			<-arrived
+		}
+		// The stream is a call too.
+		if e := refused(t, call()); e.Code != registry.CodeOverloaded || e.Fields.Field != "calls" || *e.Fields.Value != 4 {
+			t.Errorf("a third call: %+v", e)
+		}
+		close(answer)
+		for range cap(answers) {
+			if err := <-answers; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
 
 // Goroutines for these calls would pile up behind any stalled lock, and would respond out of order.
@@ -168,18 +171,20 @@ func TestADrainAnswersCallsInAPipeline(t *testing.T) {
 // TestTheNodeGivesUpAfterTheCaller: a node that answers a moment before the deadline
 // would look alive to a caller that waited for it in vain.
 func TestTheNodeGivesUpAfterTheCaller(t *testing.T) {
-	backend := newFake("n1", true)
-	_, addr := serveConfig(t, ServerConfig{Backend: backend})
-	to := newCarriedTo(t, addr, backend)
-	backend.set(registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the time is up"), func(ctx context.Context) { <-ctx.Done() })
-	for i := range 20 {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond+time.Duration(i)*50*time.Microsecond)
-		_, err := to.registry().GetProcess(ctx, &pb.GetProcessRequest{ProcessId: "p"})
-		cancel()
-		if status.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("the node answered first: %v", err)
+	sockettest.Simulate(t, func(t *testing.T) {
+		backend := newFake("n1", true)
+		_, addr := serveConfig(t, ServerConfig{Backend: backend})
+		to := newCarriedTo(t, addr, backend)
+		backend.set(registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the time is up"), func(ctx context.Context) { <-ctx.Done() })
+		for i := range 20 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond+time.Duration(i)*50*time.Microsecond)
+			_, err := to.registry().GetProcess(ctx, &pb.GetProcessRequest{ProcessId: "p"})
+			cancel()
+			if status.Code(err) != codes.DeadlineExceeded {
+				t.Errorf("the node answered first: %v", err)
+			}
 		}
-	}
+	})
 }
 
 // TestWhatAPipelineDoesNotCarry sends calls that the client sends by themselves, and one

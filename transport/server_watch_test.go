@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -240,46 +241,48 @@ func TestRefusedWatchesThatNobodyReadsAreBounded(t *testing.T) {
 // TestAReaderThatIsTooSlowIsCutOff has one that asks for everything, reads
 // nothing, and then goes on from where it was.
 func TestAReaderThatIsTooSlowIsCutOff(t *testing.T) {
-	const events = 200
-	r := newWatchRig(t, WatchLimits{SendWait: 200 * time.Millisecond})
-	r.logs.register("p", 3)
-	for range events {
-		r.logs.append("p", registry.WatchPageBytes/2)
-	}
-	slow := r.open()
-	slow.add(&pb.EventWatch{Id: 1, ProcessId: "p", Life: 3, Credit: events})
-	r.eventually("the stream is cut off", func() bool { return testutil.ToFloat64(r.metrics.watchCutoffs) == 1 })
-	var read uint64
-	take := func(w *watchTo) error {
-		said, err := w.next()
-		if err != nil {
-			return err
+	sockettest.Simulate(t, func(t *testing.T) {
+		const events = 200
+		r := newWatchRig(t, WatchLimits{SendWait: 200 * time.Millisecond})
+		r.logs.register("p", 3)
+		for range events {
+			r.logs.append("p", registry.WatchPageBytes/2)
 		}
-		for _, e := range said.GetEvents() {
-			if e.GetSequence() != read+1 {
-				t.Fatalf("event %d came behind event %d", e.GetSequence(), read)
+		slow := r.open()
+		slow.add(&pb.EventWatch{Id: 1, ProcessId: "p", Life: 3, Credit: events})
+		r.eventually("the stream is cut off", func() bool { return testutil.ToFloat64(r.metrics.watchCutoffs) == 1 })
+		var read uint64
+		take := func(w *watchTo) error {
+			said, err := w.next()
+			if err != nil {
+				return err
 			}
-			read++
+			for _, e := range said.GetEvents() {
+				if e.GetSequence() != read+1 {
+					t.Fatalf("event %d came behind event %d", e.GetSequence(), read)
+				}
+				read++
+			}
+			return nil
 		}
-		return nil
-	}
-	var err error
-	for err == nil {
-		err = take(slow)
-	}
-	if e, _ := wire.ErrorFromStatus(err); e == nil || e.Code != registry.CodeOverloaded || e.Fields.Field != "stream" || !e.Definite() {
-		t.Errorf("the stream ended with %v", err)
-	}
-	if read == events {
-		t.Error("everything had been sent: nothing kept the node from piling it up")
-	}
-	again := r.open()
-	again.add(&pb.EventWatch{Id: 1, ProcessId: "p", Life: 3, AfterSequence: read, Credit: events})
-	for read < events {
-		if err := take(again); err != nil {
-			t.Fatal(err)
+		var err error
+		for err == nil {
+			err = take(slow)
 		}
-	}
+		if e, _ := wire.ErrorFromStatus(err); e == nil || e.Code != registry.CodeOverloaded || e.Fields.Field != "stream" || !e.Definite() {
+			t.Errorf("the stream ended with %v", err)
+		}
+		if read == events {
+			t.Error("everything had been sent: nothing kept the node from piling it up")
+		}
+		again := r.open()
+		again.add(&pb.EventWatch{Id: 1, ProcessId: "p", Life: 3, AfterSequence: read, Credit: events})
+		for read < events {
+			if err := take(again); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
 }
 
 func TestASilentStreamSaysThatItLives(t *testing.T) {

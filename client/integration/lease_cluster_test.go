@@ -111,15 +111,19 @@ func TestALeaseOnACluster(t *testing.T) {
 	nodes, c := clusterOf(t)
 	me, other := client.LocalOwner("me"), client.LocalOwner("other")
 
-	// Renewed for longer than its ttl, it keeps others out.
-	const ttl = 900 * time.Millisecond
-	lease, err := c.Claim(t.Context(), "p", me, ttl)
+	// The lease is renewed, and keeps others out.
+	const ttl, renewEvery = 30 * time.Second, 50 * time.Millisecond
+	lease, err := c.Claim(t.Context(), "p", me, ttl, client.WithRenewInterval(renewEvery))
 	check(t, err)
 	mine := lease.Lease()
-	awaitRenewals(t, lease, 2*ttl)
+	awaitRenewals(t, lease, 6*renewEvery)
+	renewed := lease.Lease()
 	var busy *client.BusyError
 	if _, err := c.Claim(t.Context(), "p", other, ttl); !errors.As(err, &busy) || busy.Holder.FencingToken != mine.FencingToken {
 		t.Fatalf("a claim of a lease that is kept: %v", err)
+	}
+	if busy.Holder.ExpiresAtMs < renewed.ExpiresAtMs {
+		t.Errorf("the stored lease expires at %d, but was renewed until %d", busy.Holder.ExpiresAtMs, renewed.ExpiresAtMs)
 	}
 	status, err := c.CheckFence(t.Context(), "p", mine.FencingToken)
 	check(t, err)
@@ -201,11 +205,17 @@ func TestALeaseIsKeptOverAChangeOfLeader(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	nodes, c := clusterOf(t)
-	lease, err := c.Claim(t.Context(), "p", client.LocalOwner("me"), 9*time.Second)
+	const ttl = 9 * time.Second
+	lease, err := c.Claim(t.Context(), "p", client.LocalOwner("me"), ttl)
 	check(t, err)
 	leader := nodes.AwaitLeader()
 	nodes.Stop(leader)
-	awaitRenewals(t, lease, 3*time.Second)
+	// Renewed for longer than its TTL, it keeps others out.
+	awaitRenewals(t, lease, ttl+time.Second)
+	var busy *client.BusyError
+	if _, err := c.Claim(t.Context(), "p", client.LocalOwner("other"), ttl); !errors.As(err, &busy) {
+		t.Fatalf("a claim of a lease that is kept: %v", err)
+	}
 	check(t, note(t.Context(), lease))
 	if err := lease.Err(); err != nil || lease.Context().Err() != nil {
 		t.Errorf("%v, context %v", err, lease.Context().Err())

@@ -34,6 +34,7 @@ const variants = 4
 // arguments of each method. The registry in memory and a cluster refuse it with the
 // same code and name; a client may name a part of what the registry names.
 func TestTextThatIsNotUTF8IsRefusedByName(t *testing.T) {
+	t.Parallel()
 	c, err := client.Dial(nodetest.Start(t, 1, nil).Addrs())
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +83,7 @@ func TestTextThatIsNotUTF8IsRefusedByName(t *testing.T) {
 // TestTextsOfTheClientAreRefusedByName is about calls that only the client has. What one
 // is refused for ends no other.
 func TestTextsOfTheClientAreRefusedByName(t *testing.T) {
+	t.Parallel()
 	c, err := client.Dial(nodetest.Start(t, 1, nil).Addrs())
 	if err != nil {
 		t.Fatal(err)
