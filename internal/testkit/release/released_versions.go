@@ -29,10 +29,11 @@ var (
 	V0_2 = Release{Version: "0.2.0", Commit: "da15a02adf566aade094e4243e058541b757756f", Format: 2}
 	V0_3 = Release{Version: "0.3.0", Commit: "befc2310bfaf69b2d3074fbef74183080da0f2e6", Format: 3}
 	V0_4 = Release{Version: "0.4.0", Commit: "07215e0a02f701d8002fb4a9143c5d6a7e223b86", Format: 4}
+	V0_5 = Release{Version: "0.5.0", Commit: "98fb452bd74953b947341ac0f8375ff6f254319f", Format: 5}
 )
 
 // All returns every release, oldest first.
-func All() []Release { return []Release{V0_1, V0_2, V0_3, V0_4} }
+func All() []Release { return []Release{V0_1, V0_2, V0_3, V0_4, V0_5} }
 
 // Newest returns the latest release, which is the default wherever only one is needed.
 func Newest() Release {
