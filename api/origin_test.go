@@ -46,13 +46,14 @@ func TestTheListsAreThoseOfTheRelease(t *testing.T) {
 	}
 }
 
-// TestTheListsCoverEarlierReleases: only the lists of the newest release are stored, so they must
+// TestTheListsCoverEarlierReleasedPrograms: only the lists of the newest release are stored, so they must
 // have every line of the earlier releases, apart from the documented exceptions.
-func TestTheListsCoverEarlierReleases(t *testing.T) {
+func TestTheListsCoverEarlierReleasedPrograms(t *testing.T) {
 	page, dir := string(read(t, "../docs/reference/compatibility.md")), release.Newest().Name()
 	all := release.All()
 	for _, r := range all[:len(all)-1] {
 		t.Run(r.Name(), func(t *testing.T) {
+			releasetest.SkipUnlessSelected(t, r)
 			if *sdk && r.Format < release.V0_3.Format {
 				return // it has no SDKs
 			}

@@ -93,9 +93,9 @@ func (n oneNode) must(t *testing.T, binary string, args ...string) string {
 	return output
 }
 
-// TestCLIsAndNodesOfDifferentFormatsWorkTogether runs each released CLI against today's node, and
+// TestReleasedProgram_CLIsAndNodesWorkTogether runs each released CLI against today's node, and
 // today's CLI against each released node.
-func TestCLIsAndNodesOfDifferentFormatsWorkTogether(t *testing.T) {
+func TestReleasedProgram_CLIsAndNodesWorkTogether(t *testing.T) {
 	for _, r := range release.All() {
 		t.Run(r.Name(), func(t *testing.T) {
 			_, released := buildRelease(t, r)

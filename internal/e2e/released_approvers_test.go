@@ -15,7 +15,7 @@ import (
 )
 
 // A released leader would store the question, and accept any caller's answer.
-func TestApprovers_AreNotSentToAReleasedLeader(t *testing.T) {
+func TestReleasedProgram_LeaderGetsNoApprovers(t *testing.T) {
 	_, released := buildRelease(t, release.V0_4)
 	paralleltest.Await(t)
 	c, _ := startSingleNode(t, released)

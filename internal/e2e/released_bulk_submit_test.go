@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// Released nodes know no templates, so the client writes its batches out.
-func TestSubmitAll_OnReleasedNodes(t *testing.T) {
+// Nodes before 0.4.0 know no templates, so the client writes its batches out for them.
+func TestReleasedProgram_NodeAcceptsSubmitAll(t *testing.T) {
 	for _, r := range release.All() {
 		t.Run(r.Name(), func(t *testing.T) {
 			_, released := buildRelease(t, r)

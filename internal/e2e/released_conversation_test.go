@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestAReleasedClientFollowsAJobThatContinuesAsNew: its await and its stream cursor outlast generations
+// TestReleasedProgram_ClientFollowsContinueAsNew: its await and its stream cursor outlast generations
 // that are no longer retained.
-func TestAReleasedClientFollowsAJobThatContinuesAsNew(t *testing.T) {
+func TestReleasedProgram_ClientFollowsContinueAsNew(t *testing.T) {
 	source, _ := buildRelease(t, release.V0_3)
 	follower := buildWorker(t, source, "follower/main.go")
 	paralleltest.Await(t)

@@ -20,7 +20,7 @@ import (
 
 func echo(_ context.Context, _ *work.Run, in string) (string, error) { return in, nil }
 
-func TestHandlerVersionsKeepJobsFromAReleasedWorker(t *testing.T) {
+func TestReleasedProgram_WorkerGetsNoVersionedJobs(t *testing.T) {
 	source, _ := buildRelease(t, release.V0_3)
 	released := buildWorker(t, source, "backlog/main.go")
 	paralleltest.Await(t)
@@ -65,7 +65,7 @@ func (l logLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestHandlerVersionsWaitForTheUpgradeOfAReleasedNode(t *testing.T) {
+func TestReleasedProgram_HandlerVersionsWaitForTheUpgrade(t *testing.T) {
 	_, released := buildRelease(t, release.V0_3)
 	paralleltest.Await(t)
 	c, _ := startSingleNode(t, released)

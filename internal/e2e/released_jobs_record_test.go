@@ -56,7 +56,7 @@ func dumpPostgres(t *testing.T, url, file string) {
 
 // startRecordedNode starts a node of a release in dir. It takes snapshots often.
 func startRecordedNode(t *testing.T, r release.Release, dir string) (*localcluster.Cluster, oneNode) {
-	_, released := buildRelease(t, r)
+	_, released := compileRelease(t, r)
 	cluster, err := localcluster.NewCluster(localcluster.Options{
 		Binary: released, Dir: dir, Nodes: 1,
 		Args: append([]string{"--snapshot-entries", "20", "--snapshot-interval", "100ms"}, nodetest.FastFlags...),
@@ -81,7 +81,7 @@ func noteKill(t *testing.T, cluster *localcluster.Cluster, dir string) {
 // recordJobs leaves what checkReleasedJobs and checkReleasedArchive look for.
 func recordJobs(t *testing.T, r release.Release, dir, database string) {
 	ctx := t.Context()
-	source, released := buildRelease(t, r)
+	source, released := compileRelease(t, r)
 	worker := buildWorker(t, source, "jobs/main.go")
 	cluster, n := startRecordedNode(t, r, dir)
 	c := n.Client

@@ -23,9 +23,9 @@ import (
 // journalWorker is a build of testdata/journals, and the call that it uses for uniquely named steps.
 type journalWorker struct{ program, call string }
 
-// TestReleasedJournals moves suspended jobs between the real workers of each release and the current
+// TestReleasedProgram_Journals moves suspended jobs between the real workers of each release and the current
 // worker, in both directions.
-func TestReleasedJournals(t *testing.T) {
+func TestReleasedProgram_Journals(t *testing.T) {
 	current := buildWorker(t, ".", "journals/main.go", "journals/ask.go", "journals/do.go")
 	paralleltest.Await(t)
 	c, addr := startSingleNode(t, binary)

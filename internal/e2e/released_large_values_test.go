@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestReleasedClientsNeverTakeAPlaceholderForAValue: a worker from before large values passes over a
+// TestReleasedProgram_ClientTakesNoPlaceholderForAValue: a worker from before large values passes over a
 // job with a large input, which the CLI of its release can list but not read.
-func TestReleasedClientsNeverTakeAPlaceholderForAValue(t *testing.T) {
+func TestReleasedProgram_ClientTakesNoPlaceholderForAValue(t *testing.T) {
 	for _, r := range release.Before(3) {
 		t.Run(r.Name(), func(t *testing.T) {
 			source, cli := buildRelease(t, r)

@@ -20,9 +20,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestReleasedClientsReadMovedResults: the CLI of a release reads a moved step result in full. A worker
+// TestReleasedProgram_ClientReadsMovedResults: the CLI of a release reads a moved step result in full. A worker
 // that accepts large values replays it. An older one passes over the job, and its own results stay inline.
-func TestReleasedClientsReadMovedResults(t *testing.T) {
+func TestReleasedProgram_ClientReadsMovedResults(t *testing.T) {
 	for _, r := range []release.Release{release.V0_2, release.V0_3} {
 		t.Run(r.Name(), func(t *testing.T) {
 			source, cli := buildRelease(t, r)

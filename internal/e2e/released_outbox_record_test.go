@@ -32,7 +32,7 @@ const (
 // release's commit, and packs what they leave.
 func TestRecordTheOutboxOfARelease(t *testing.T) {
 	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
-	source, _ := buildRelease(t, r)
+	source, _ := compileRelease(t, r)
 	program := buildWorker(t, source, "outbox/main.go")
 
 	sqliteDir, postgresDir := filepath.Join(dir, "sqlite"), filepath.Join(dir, "postgres")
@@ -47,7 +47,7 @@ func TestRecordTheOutboxOfARelease(t *testing.T) {
 
 // recordOutbox leaves what checkReleasedOutbox looks for. Each job is named after its fate.
 func recordOutbox(t *testing.T, r release.Release, dir string, s shop) {
-	_, released := buildRelease(t, r)
+	_, released := compileRelease(t, r)
 	cluster, n := startRecordedNode(t, r, dir)
 	schema := n.must(t, released, "outbox", "schema", s.dialect)
 	noError(t, os.WriteFile(filepath.Join(dir, schemaFile), []byte(schema), 0o600))

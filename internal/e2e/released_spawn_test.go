@@ -22,14 +22,15 @@ import (
 
 // Before storage format 3, Spawn starts nothing and says what it needs, and the other waits work.
 func TestChildrenOnAnOlderCluster(t *testing.T) {
-	t.Run("format 2", func(t *testing.T) {
-		c, err := client.Dial(nodetest.Start(t, 1, func(config *node.Config) { config.HoldFormat = 2 }).Addrs())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		checkChildrenWithoutTrees(t, c)
-	})
+	c, err := client.Dial(nodetest.Start(t, 1, func(config *node.Config) { config.HoldFormat = 2 }).Addrs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	checkChildrenWithoutTrees(t, c)
+}
+
+func TestReleasedProgram_ChildrenOnAnOlderNode(t *testing.T) {
 	for _, r := range release.Before(3) {
 		t.Run(r.Name(), func(t *testing.T) {
 			_, released := buildRelease(t, r)

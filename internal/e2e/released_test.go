@@ -185,10 +185,10 @@ func TestAReleasedBackupBeginsANewCluster(t *testing.T) {
 	})
 }
 
-// TestReleasedNodesAndOthersAreOneCluster is a rolling upgrade from each release, on the data
+// TestReleasedProgram_RollingUpgrade is a rolling upgrade from each release, on the data
 // directories that it left. Nodes of both versions lead. The cluster keeps the release's format
 // until the last released node is upgraded.
-func TestReleasedNodesAndOthersAreOneCluster(t *testing.T) {
+func TestReleasedProgram_RollingUpgrade(t *testing.T) {
 	eachRelease(t, func(t *testing.T, r release.Release, files fs.FS, known told) {
 		_, released := buildRelease(t, r)
 		c := startReleased(t, files, &known, binary, released, released)

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -33,7 +34,14 @@ var releases struct {
 	built map[release.Release][2]string
 }
 
+// buildRelease skips the test unless the release is selected.
 func buildRelease(t *testing.T, r release.Release) (source, node string) {
+	t.Helper()
+	releasetest.SkipUnlessSelected(t, r)
+	return compileRelease(t, r)
+}
+
+func compileRelease(t *testing.T, r release.Release) (source, node string) {
 	t.Helper()
 	releases.Lock()
 	defer releases.Unlock()
@@ -113,9 +121,9 @@ func startSingleNode(t *testing.T, binary string) (c *client.Client, addr string
 	return c, one.Addrs()[0]
 }
 
-// TestReleasedWorkersAndOthersShareASchedule: a released worker runs alone, then none, then a new
+// TestReleasedProgram_WorkersShareASchedule: a released worker runs alone, then none, then a new
 // worker, then both, and in the end the new worker alone. Each time runs once.
-func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
+func TestReleasedProgram_WorkersShareASchedule(t *testing.T) {
 	for _, r := range release.All() {
 		t.Run(r.Name(), func(t *testing.T) { shareASchedule(t, r) })
 	}

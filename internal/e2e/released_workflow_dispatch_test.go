@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestWorkflowsAreKeptFromAReleasedWorker(t *testing.T) {
+func TestReleasedProgram_WorkerGetsNoWorkflows(t *testing.T) {
 	source, _ := buildRelease(t, release.V0_4)
 	released := buildWorker(t, source, "versioned/main.go")
 	paralleltest.Await(t)

@@ -82,7 +82,7 @@ func TestShare_FloodDoesNotStopAnotherKind(t *testing.T) {
 	}
 }
 
-func TestShare_SurvivesAReleasedClient(t *testing.T) {
+func TestReleasedProgram_ClientPreservesAShare(t *testing.T) {
 	_, released := buildRelease(t, release.V0_3)
 	n := startWithShares(t, registry.Limit{Unfinished: new(uint64(1))})
 	run := func(command string) (string, error) {

@@ -19,9 +19,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestAClusterThatWasFullBeforeItsUpgradeDrains fills a released node with a backlog, upgrades it,
+// TestReleasedProgram_FullClusterDrainsAfterUpgrade fills a released node with a backlog, upgrades it,
 // and lets a worker of the same release run the jobs.
-func TestAClusterThatWasFullBeforeItsUpgradeDrains(t *testing.T) {
+func TestReleasedProgram_FullClusterDrainsAfterUpgrade(t *testing.T) {
 	for _, r := range release.All() {
 		t.Run(r.Name(), func(t *testing.T) { drainAfterUpgrade(t, r) })
 	}

@@ -15,15 +15,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestAReleasedWorkerSharesJobs has a worker of each release with SDKs beside today's, as during an
+// TestReleasedProgram_WorkersShareJobs has a worker of each release with SDKs beside today's, as during an
 // upgrade or a rollback. It is not parallel, because its builds would starve the tests of short leases.
-func TestAReleasedWorkerSharesJobs(t *testing.T) {
+func TestReleasedProgram_WorkersShareJobs(t *testing.T) {
 	for _, r := range release.Since(3) {
 		t.Run(r.Name(), func(t *testing.T) { shareJobs(t, r) })
 	}
 }
 
 func shareJobs(t *testing.T, r release.Release) {
+	releasetest.SkipUnlessSelected(t, r)
 	workers := buildReleasedWorkers(t, r, releasetest.Checkout(t, r))
 	t.Run("side by side", func(t *testing.T) {
 		w := newWorld(t)

@@ -30,6 +30,7 @@ func (r *replays) workerCommands() []workerCommand {
 }
 
 // releasedWorker builds today's interpreter with the SDK of 0.3.0, the last release without a trace.
+// Only -replay.mode asks for it, so HOLDFAST_TEST_RELEASES does not apply.
 func (r *replays) releasedWorker(today workerCommand) workerCommand {
 	source := releasetest.Checkout(r.t, release.V0_3)
 	released := workerCommand{args: today.args, settings: []string{"SCENARIO_RELEASE=" + release.V0_3.Version}}
