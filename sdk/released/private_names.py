@@ -72,6 +72,8 @@ class PrivateNames:
         for path in directory.glob("*.py"):
             for statement in ast.parse(path.read_bytes()).body:
                 self._add(path.stem, statement)
+        for path in directory.glob("*/__init__.py"):
+            self._add_package(path.parent)
 
         self.dependents: set[str] = set()
         """The top-level names that lead to a private name."""
@@ -80,6 +82,14 @@ class PrivateNames:
             found = self._users[pending.pop()] - self.dependents
             self.dependents |= found
             pending += found
+
+    def _add_package(self, package: Path) -> None:
+        """A test that uses any part of a package of helpers depends on all of it."""
+        for path in package.rglob("*.py"):
+            for statement in ast.parse(path.read_bytes()).body:
+                self._add(package.name, statement)
+        parts = [name for name in self._users if name.startswith(f"{package.name}.")]
+        self._users[package.name].update(parts)
 
     def _add(self, module: str, statement: ast.stmt) -> None:
         for name, target in imports(statement):

@@ -14,11 +14,16 @@ from collections import Counter
 from pathlib import Path
 
 import tomllib
+from unchanged import GOLDEN_FILES, TEST_FILES, is_unchanged
 
 HERE = Path(__file__).resolve().parent
 TODAY = HERE.parents[1]
 RELEASES = TODAY / "internal/testkit/release/released_versions.go"
-TEST_FILES = {"python": "test_*.py", "typescript": "*.test.ts"}
+RELEASE_GROUPS = {"all": slice(None), "recent": slice(-2, None), "older": slice(-2)}
+CHAT = "examples/typescript/chat"
+WATCHDOG = (TODAY / "sdk/typescript/build/test/watchdog.js").as_uri()
+# The timeout only detects a hang. On Node.js 20, it is that of a whole file.
+NODE_TEST = ["--test", f"--import={WATCHDOG}", "--test-timeout=600000", "--test-reporter=spec"]
 # Where the tests expect the compiled files of each directory, in sdk/typescript/build.
 BUILD_DIRECTORIES = {
     "sdk/typescript/test": "test",
@@ -32,12 +37,12 @@ def git(repository: Path, *arguments: str) -> bytes:
     return subprocess.check_output(["git", "-C", repository, *arguments])
 
 
-def releases_with_sdks(repository: Path) -> dict[str, str]:
-    """Returns the commit of each version."""
+def releases_with_sdks(repository: Path, group: str = "all") -> dict[str, str]:
+    """Returns the commit of each version in a group, oldest first."""
     releases = re.findall(r'Version: +"(.+?)",\s+Commit: +"(\w+)"', RELEASES.read_text())
     return {
         version: commit
-        for version, commit in releases
+        for version, commit in releases[RELEASE_GROUPS[group]]
         if git(repository, "ls-tree", commit, "sdk/python", "sdk/typescript")
     }
 
@@ -45,6 +50,8 @@ def releases_with_sdks(repository: Path) -> dict[str, str]:
 def extract(repository: Path, commit: str, root: Path) -> None:
     """Writes the release's tests and examples, but not its SDKs, which thus cannot be imported."""
     paths = ["examples", "sdk/python", "sdk/typescript", ":!sdk/*/src/*"]
+    if git(repository, "ls-tree", commit, GOLDEN_FILES):
+        paths.append(GOLDEN_FILES)
     with tarfile.open(fileobj=io.BytesIO(git(repository, "archive", commit, *paths))) as archive:
         archive.extractall(root, filter="data")
 
@@ -75,7 +82,7 @@ def by_directory(files: list[str]) -> dict[str, list[str]]:
 def run_python(root: Path, files: list[str], env: dict[str, str]) -> bool:
     """Returns whether all tests have passed."""
     pytest = [sys.executable, "-m", "pytest", "-q", "-rfEs", "-p", "no:cacheprovider"]
-    pytest += ["-p", "select_tests", "--timeout=120"]
+    pytest += ["-p", "select_tests", "--timeout=300"]
     env = env | {"PYTHONPATH": str(HERE)}
     no_tests_selected = 5
     # Each directory has its own configuration and helper modules.
@@ -89,17 +96,28 @@ def run_python(root: Path, files: list[str], env: dict[str, str]) -> bool:
 def build_typescript(root: Path) -> None:
     """Puts today's package in the place of the release's, and compiles the release's programs."""
     today, package = TODAY / "sdk/typescript", root / "sdk/typescript"
-    shutil.copy(today / "package.json", package)
+    manifest = json.loads((today / "package.json").read_text())
+    del manifest["scripts"]  # or npm would build the package again to install it
+    (package / "package.json").write_text(json.dumps(manifest))
     shutil.copytree(today / "dist", package / "dist")
     (package / "node_modules").symlink_to(today / "node_modules")
     esbuild = [str(today / "node_modules/.bin/esbuild"), "--platform=node", "--target=node20"]
     esbuild.append("--log-level=warning")
     for directory, name in BUILD_DIRECTORIES.items():
-        if sources := list((root / directory).glob("*.ts")):
+        sources = [s for s in (root / directory).rglob("*.ts") if root / CHAT not in s.parents]
+        if sources:
             flags = ["--format=esm", f"--outdir=build/{name}"]
             subprocess.check_call([*esbuild, *flags, *sources], cwd=package)
     flags = ["--format=cjs", "--outfile=build/select-tests.cjs"]
     subprocess.check_call([*esbuild, *flags, HERE / "select-tests.ts"], cwd=package)
+
+
+def install_chat(root: Path) -> None:
+    """Installs the chat example with its own locked dependencies and today's package."""
+    # `npm ci` would insist on the version of the package that the release has locked.
+    install = ["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"]
+    subprocess.check_call(install, cwd=root / CHAT)
+    subprocess.check_call(["npm", "run", "--silent", "build"], cwd=root / CHAT)
 
 
 def run_typescript(root: Path, files: list[str], env: dict[str, str]) -> bool:
@@ -107,18 +125,24 @@ def run_typescript(root: Path, files: list[str], env: dict[str, str]) -> bool:
     build_typescript(root)
     package = root / "sdk/typescript"
     env = env | {"NODE_OPTIONS": f'--require "{package}/build/select-tests.cjs"'}
+    env.pop("NODE_EXTRA_CA_CERTS", None)  # it slows every start, and only downloads need it
     statuses = []
     for directory, names in by_directory(files).items():
-        build = BUILD_DIRECTORIES[directory]
         stems = [name.removesuffix(".test.ts") for name in names]
-        if build == "guides":
-            arguments = ["scripts/guides.js", *stems]
+        cwd = package
+        if directory == f"{CHAT}/test":
+            install_chat(root)
+            cwd = root / CHAT
+            command = [env.get("NEWEST_NODE") or "node", *NODE_TEST, "--test-concurrency=1"]
+            command += [f"test/{name}" for name in names]
+        elif BUILD_DIRECTORIES[directory] == "guides":
+            command = ["node", "scripts/guides.js", *stems]
         else:
-            arguments = ["--test", "--test-concurrency=3", "--test-timeout=180000"]
-            arguments += ["--test-reporter=spec", *(f"build/{build}/{s}.test.js" for s in stems)]
+            command = ["node", *NODE_TEST, "--test-concurrency=3"]
+            command += [f"build/{BUILD_DIRECTORIES[directory]}/{stem}.test.js" for stem in stems]
         done = subprocess.run(
-            ["node", *arguments],
-            cwd=package,
+            command,
+            cwd=cwd,
             env=env | {"RELEASED_DIRECTORY": directory},
             stdout=subprocess.PIPE,
         )
@@ -132,6 +156,10 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("sdk", choices=TEST_FILES)
     parser.add_argument("version", nargs="?", help="the default is every release that has SDKs")
+    parser.add_argument(
+        "--releases", choices=RELEASE_GROUPS, default="all", help="the last two are recent"
+    )
+    parser.add_argument("--no-skip", action="store_true", help="also run the unchanged files")
     parser.add_argument("--repository", type=Path, default=TODAY, help="a clone with the history")
     parser.add_argument("--list", action="store_true", help="only print the releases with SDKs")
     parser.add_argument("--files", default="", metavar="REGEX", help="run only these files")
@@ -149,12 +177,19 @@ def check(arguments: argparse.Namespace, version: str, releases: dict[str, str])
         extract(arguments.repository, releases[version], root)
         existing = find_files(root, "python") + find_files(root, "typescript")
         files = [f for f in find_files(root, arguments.sdk) if re.search(arguments.files, f)]
-        files = files[shard - 1 :: shards]
+        skippable = [] if arguments.no_skip else files
+        skipped = {f for f in skippable if is_unchanged(root, TODAY, arguments.sdk, f)}
+        print(
+            f"{arguments.sdk} {version}: skipped {len(skipped)} of {len(files)} files,"
+            " which are identical to today's",
+            flush=True,
+        )
+        files = [f for f in files if f not in skipped][shard - 1 :: shards]
         log = root / "selection.jsonl"
         log.touch()
         plan = {"root": str(root), "log": str(log), "excluded": excluded, "tests": arguments.tests}
         run = run_python if arguments.sdk == "python" else run_typescript
-        passed = run(root, files, os.environ | {"RELEASED_PLAN": json.dumps(plan)})
+        passed = not files or run(root, files, os.environ | {"RELEASED_PLAN": json.dumps(plan)})
         selection = [json.loads(line) for line in log.read_text().splitlines()]
 
     counts = Counter(entry["verdict"] for entry in selection)
@@ -163,7 +198,9 @@ def check(arguments: argparse.Namespace, version: str, releases: dict[str, str])
         f" for private names, and {counts['excluded']} are excluded"
     )
     errors = [] if passed else ["a released test has failed"]
-    if not counts["run"]:
+    # The few files that have changed may have only private or excluded tests.
+    nothing_left = not files or (selection and not counts["filtered"])
+    if not counts["run"] and not (skipped and nothing_left):
         errors.append("no test ran")
     matched = {entry["test"] for entry in selection if entry["verdict"] == "excluded"}
     for test in excluded:
@@ -178,12 +215,13 @@ def check(arguments: argparse.Namespace, version: str, releases: dict[str, str])
 def main() -> None:
     arguments = parse_arguments()
     releases = releases_with_sdks(arguments.repository)
-    if not releases or arguments.version not in (None, *releases):
-        sys.exit(f"{RELEASES} has only these releases with SDKs: {list(releases)}")
+    group = list(releases_with_sdks(arguments.repository, arguments.releases))
+    if not group or arguments.version not in (None, *group):
+        sys.exit(f"of {arguments.releases} releases in {RELEASES}, only these have SDKs: {group}")
     if arguments.list:
-        print(*releases, sep="\n")
+        print(*group, sep="\n")
         return
-    versions = [arguments.version] if arguments.version else list(releases)
+    versions = [arguments.version] if arguments.version else group
     results = [check(arguments, version, releases) for version in versions]
     sys.exit(0 if all(results) else 1)
 

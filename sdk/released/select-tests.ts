@@ -2,7 +2,7 @@
 // skips a test by its name, so it replaces `test` of node:test.
 import { appendFileSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { basename, join } from "node:path";
+import { dirname, join, parse } from "node:path";
 import { setFlagsFromString } from "node:v8";
 
 // This halves the CPU time that a worker needs to start, as in today's tests.
@@ -19,12 +19,12 @@ type Test = (name: string, ...rest: unknown[]) => Promise<void>;
 
 const plan = JSON.parse(process.env.RELEASED_PLAN ?? "") as Plan;
 const script = process.argv[1] ?? "";
-const file = `${process.env.RELEASED_DIRECTORY ?? ""}/${basename(script, ".js")}.ts`;
+const file = `${process.env.RELEASED_DIRECTORY ?? ""}/${parse(script).name}.ts`;
 const testCall = /(?<![.\w])test\(/g;
 
 /** Whether compiled code, which has no imports of types, names a file of the package that is not an entry point. */
 function usesPrivateModule(code: string): boolean {
-  const paths = code.match(/(?<=\.\.\/)(dist|src)\/[\w/.-]+/g) ?? [];
+  const paths = code.match(/(?<=\.\.\/)(dist|src)\/[\w/.-]*/g) ?? [];
   return paths.some((path) => !isEntryPoint(path));
 }
 
@@ -32,6 +32,18 @@ function isEntryPoint(path: string): boolean {
   const manifest = readFileSync(join(plan.root, "sdk/typescript/package.json"), "utf8");
   const { exports } = JSON.parse(manifest) as { exports: Record<string, Record<string, string>> };
   return Object.values(exports).some((conditions) => Object.values(conditions).includes(`./${path}`));
+}
+
+/** Returns the code of the helper modules that the test file imports, also through other helpers. */
+function helperCode(): string[] {
+  const modules = new Map([[script, readFileSync(script, "utf8")]]);
+  for (const [path, code] of modules) {
+    for (const name of code.match(/(?<= from ")\.\/[\w/.-]+(?=";$)/gm) ?? []) {
+      const helper = join(dirname(path), name);
+      modules.set(helper, readFileSync(helper, "utf8"));
+    }
+  }
+  return [...modules.values()].slice(1);
 }
 
 function verdictOf(test: string, code: string): string {
@@ -44,11 +56,17 @@ function record(test: string, verdict: string): void {
   appendFileSync(plan.log, `${JSON.stringify({ test, verdict })}\n`);
 }
 
+/** Most tests start a worker's thread, and dozens of those at once starve the event loop that the tests share. */
+function withBoundedConcurrency(options: unknown): unknown {
+  const given = options as { concurrency?: unknown } | undefined;
+  return given?.concurrency === true ? { ...given, concurrency: 4 } : options;
+}
+
 function selectTests(): void {
   const code = readFileSync(script, "utf8");
   // In esbuild's output, a top-level statement begins with a letter in the first column.
   const sharedCode = code.split(/^(?=\w)/m).filter((statement) => !statement.match(testCall));
-  if (sharedCode.some(usesPrivateModule)) {
+  if ([...sharedCode, ...helperCode()].some(usesPrivateModule)) {
     // Such a file may not even load, so its tests are counted in its text.
     code.match(testCall)?.forEach(() => {
       record(file, "private");
@@ -56,7 +74,9 @@ function selectTests(): void {
     process.exit();
   }
 
-  const runner = createRequire(script)("node:test") as { test: Test };
+  const runner = createRequire(script)("node:test") as { test: Test; describe: Test };
+  const describe = runner.describe;
+  runner.describe = (name, options, ...rest) => describe(name, withBoundedConcurrency(options), ...rest);
   const original = runner.test;
   runner.test = (name, ...rest) => {
     const test = `${file}::${name}`;
@@ -67,4 +87,4 @@ function selectTests(): void {
 }
 
 // The test runner itself and the workers that tests start inherit the preload too.
-if (process.env.NODE_TEST_CONTEXT && script.endsWith(".test.js")) selectTests();
+if (process.env.NODE_TEST_CONTEXT && /\.test\.[jt]s$/.test(script)) selectTests();
