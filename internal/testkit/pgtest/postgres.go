@@ -65,9 +65,8 @@ func Create(addr string, settings ...string) (*Postgres, error) {
 			return nil, errors.Join(err, p.Close())
 		}
 	}
-	initdb := p.command(filepath.Join(p.bin, "initdb"), "--pgdata=data", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
-	if output, err := initdb.CombinedOutput(); err != nil {
-		return nil, errors.Join(fmt.Errorf("initdb: %w\n%s", err, output), p.Close())
+	if err := p.initData(); err != nil {
+		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
 }
