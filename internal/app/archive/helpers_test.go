@@ -44,12 +44,6 @@ type site struct {
 // onBoth runs a test against SQLite and against PostgreSQL.
 func onBoth(t *testing.T, test func(*site)) {
 	t.Parallel()
-	aloneOnBoth(t, test)
-}
-
-// aloneOnBoth is for a test that needs so much CPU under the race detector that, beside other tests, the
-// archiver's transaction would time out.
-func aloneOnBoth(t *testing.T, test func(*site)) {
 	t.Run("sqlite", func(t *testing.T) { test(newSite(t, "sqlite:"+filepath.Join(t.TempDir(), "history.db"))) })
 	t.Run("postgres", func(t *testing.T) { test(newSite(t, pgtest.Start(t, "fsync=off").Database(""))) })
 }

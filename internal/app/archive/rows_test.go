@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -164,8 +165,24 @@ func TestOddTextIsStoredAndReadBack(t *testing.T) {
 	})
 }
 
+// withoutIdleTimeout lets a transaction wait for its rows to be encoded. Under the race detector on a
+// busy machine, that can take so long that PostgreSQL would take the archiver for paused.
+type withoutIdleTimeout struct{ *postgres }
+
+func (p withoutIdleTimeout) begin(ctx context.Context, tx *sql.Tx, purpose purpose) error {
+	if err := p.postgres.begin(ctx, tx, purpose); err != nil {
+		return err
+	}
+	_, err := tx.ExecContext(ctx, `SET LOCAL idle_in_transaction_session_timeout = 0`)
+	return err
+}
+
 func TestAJobLargerThanAPageOrAStatementIsWhole(t *testing.T) {
-	aloneOnBoth(t, func(s *site) {
+	onBoth(t, func(s *site) {
+		s.archive() // the setup needs the dialect itself
+		if p, ok := s.db.dialect.(*postgres); ok {
+			s.db.dialect = withoutIdleTimeout{p}
+		}
 		const count, size = 20, 900_000
 		s.finish("before")
 		s.register("large", "null")

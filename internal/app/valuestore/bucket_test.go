@@ -1,6 +1,7 @@
 package valuestore
 
 import (
+	"context"
 	"errors"
 	"io"
 	"io/fs"
@@ -14,6 +15,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 )
 
 // wantFailures checks that every call fails with advice, and not as if the object were missing.
@@ -29,13 +32,17 @@ func wantFailures(t *testing.T, s Store, advice string) {
 	}
 }
 
-// faultyBucket returns a store whose server is the handler, with a short stall timeout.
+// faultyBucket returns a store whose server is the handler.
 func faultyBucket(t *testing.T, handler http.HandlerFunc) Store {
-	usual := stallTimeout
-	stallTimeout = 150 * time.Millisecond
 	server := httptest.NewServer(handler)
-	t.Cleanup(func() { server.Close(); stallTimeout = usual })
+	t.Cleanup(server.Close)
 	return open(t, "s3://values?region=test&endpoint="+server.URL)
+}
+
+func setStallTimeout(t *testing.T, timeout time.Duration) {
+	usual := stallTimeout
+	stallTimeout = timeout
+	t.Cleanup(func() { stallTimeout = usual })
 }
 
 func TestAnyOther404IsNotAMissingObject(t *testing.T) {
@@ -52,10 +59,20 @@ func TestCallsFailWhenTheServerHangs(t *testing.T) {
 		}
 		<-t.Context().Done()
 	})
-	wantFailures(t, s, errStalled.Error())
-	if got, err := get(t.Context(), s, "c/midway"); got != "1" || !errors.Is(err, errStalled) {
-		t.Errorf("Get = %q, %v", got, err)
+	body, err := s.Get(t.Context(), "c/midway")
+	if err != nil {
+		t.Fatal(err)
 	}
+	defer body.Close()
+	if first, err := io.ReadAll(io.LimitReader(body, 1)); string(first) != "1" {
+		t.Fatalf("Get = %q, %v", first, err)
+	}
+	// From here on every call must time out, so a stall of the machine changes no result.
+	setStallTimeout(t, 150*time.Millisecond)
+	if rest, err := io.ReadAll(body); len(rest) > 0 || !errors.Is(err, errStalled) {
+		t.Errorf("the rest is %q, %v", rest, err)
+	}
+	wantFailures(t, s, errStalled.Error())
 	// This is more than the sockets buffer.
 	if err := s.Put(t.Context(), "c/u", 32<<20, hashOf("unread"), strings.NewReader(strings.Repeat("x", 32<<20))); err == nil || !strings.Contains(err.Error(), errStalled.Error()) {
 		t.Errorf("Put: %v", err)
@@ -63,13 +80,20 @@ func TestCallsFailWhenTheServerHangs(t *testing.T) {
 }
 
 func TestASlowSourceIsNotAHungServer(t *testing.T) {
-	s := faultyBucket(t, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })
-	stallTimeout = 500 * time.Millisecond
-	r, w := io.Pipe()
-	time.AfterFunc(stallTimeout*3/2, func() { io.WriteString(w, "x"); w.Close() })
-	if err := s.Put(t.Context(), "c/u", 1, hashOf("x"), r); err != nil {
-		t.Error(err)
-	}
+	s := offlineBucket(t, "", "aws_access_key_id = test\naws_secret_access_key = test-secret\n", func(_ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if err := context.Cause(r.Context()); err != nil {
+			t.Errorf("the request was canceled: %v", err)
+		}
+	}, http.NotFound)
+	setStallTimeout(t, 500*time.Millisecond)
+	simtime.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		time.AfterFunc(stallTimeout*3/2, func() { io.WriteString(w, "x"); w.Close() })
+		if err := s.Put(t.Context(), "c/u", 1, hashOf("x"), r); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func reject(w http.ResponseWriter, status int, code string) {
