@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"reflect"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,7 +23,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestMain(m *testing.M) { os.Exit(paralleltest.Main(m)) }
+func TestMain(m *testing.M) {
+	// As in the holdfast binary. A small heap would otherwise be collected all the time.
+	debug.SetGCPercent(400)
+	os.Exit(paralleltest.Main(m))
+}
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -44,9 +49,13 @@ type api struct {
 
 // start returns an API that goes through a follower, if the cluster has one.
 func start(t *testing.T, size int, change func(*node.Config)) *api {
+	return startWith(t, nodetest.StartWithFixedLeader, size, change)
+}
+
+func startWith(t *testing.T, startNodes func(testing.TB, int, func(*node.Config)) *nodetest.Cluster, size int, change func(*node.Config)) *api {
 	t.Parallel()
 	var wantFormat atomic.Uint32
-	nodes := nodetest.Start(t, size, func(c *node.Config) {
+	nodes := startNodes(t, size, func(c *node.Config) {
 		c.HTTPAddr = "127.0.0.1:0"
 		if change != nil {
 			change(c)

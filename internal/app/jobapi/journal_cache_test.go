@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 const cachedJournals = "derived-keys, cached-journals"
@@ -145,6 +146,7 @@ func TestJournalCache_ParsesOnlyNewEvents(t *testing.T) {
 }
 
 func TestJournalCache_StaysWithinItsLimit(t *testing.T) {
+	slowtest.Mark(t)
 	a := start(t, 1, func(c *node.Config) { c.Limits.StateBytes = 8 * jobapi.MinCacheBytes })
 	const resultBytes, results = 1_000_000, jobapi.MinCacheBytes/2/1_000_000 + 1
 	for _, id := range []string{"evicted", "cached"} {

@@ -13,13 +13,15 @@ import (
 )
 
 func TestPollJobs_RepeatGetsTheSameJobsFromANewLeader(t *testing.T) {
-	a := start(t, 3, nil)
+	a := startWith(t, nodetest.Start, 3, nil)
 	for i := range 3 {
 		a.submit(fmt.Sprint("j", i), "")
 	}
 	const poll = `{` + worker + `, "poll_id": "p", "lease_ms": 600000, "limit": %d, "repeat": true}`
 	first := a.call("PollJobs", poll, 2).has(`{"attempts": [{"lease": {"job_id": "j0"}}, {"lease": {"job_id": "j1"}}]}`)
-	a.nodes.Stop(a.nodes.AwaitLeader())
+	leader := a.nodes.AwaitLeader()
+	a.nodes.Stop(leader)
+	a.url = "http://" + a.nodes.Nodes[(leader+1)%3].HTTPAddr()
 	a.call("PollJobs", poll, 2).has("%s", first)
 	a.call("PollJobs", poll, 0).has("%s", first)
 	a.poll().has(`{"lease": {"job_id": "j2"}}`)

@@ -88,7 +88,7 @@ func TestAwaitJobs_ReturnsFinishedJobsAndErrors(t *testing.T) {
 
 func TestAwaitJobs_EndsWhenTheLeaderChanges(t *testing.T) {
 	slowtest.Mark(t)
-	a := start(t, 3, nil)
+	a := startWith(t, nodetest.Start, 3, nil)
 	a.submit("j", "")
 	response := a.awaitInBackground(`["j"]`)
 	nodetest.Eventually(t, "a wait ends without outcomes", func() error {

@@ -13,7 +13,7 @@ import (
 
 func TestActivityCountsJobsButNoRefusedBatch(t *testing.T) {
 	t.Parallel()
-	c, ctx := withCancelledJobs(t, nodetest.Start(t, 3, nil), 0), t.Context()
+	c, ctx := withCancelledJobs(t, nodetest.StartWithFixedLeader(t, 3, nil), 0), t.Context()
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 // writes go on while it is sent.
 func TestABackupIsTheStateAtOneRevision(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.Start(t, 3, nil)
+	cluster := nodetest.StartWithFixedLeader(t, 3, nil)
 	c := mustClient(t, cluster.Addrs())
 	follower := (cluster.AwaitLeader() + 1) % 3
 	asked := mustClient(t, []string{cluster.Peers[follower].Addr})

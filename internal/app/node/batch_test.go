@@ -14,7 +14,7 @@ import (
 // grant and claim as one, then append, complete and release as one.
 func TestABatchOverACluster(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.Start(t, 3, nil)
+	cluster := nodetest.StartWithFixedLeader(t, 3, nil)
 	ctx := t.Context()
 	owner := registry.LeaseOwnerIdentity{OwnerID: "o", IncarnationID: "1"}
 	for i, addr := range cluster.Addrs() {

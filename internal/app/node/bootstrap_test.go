@@ -47,6 +47,7 @@ func bounded(t *testing.T) context.Context {
 // TestNodesThatLostTheirDisksFormNoCluster has two of three nodes come back with
 // empty folders, as a supervisor starts them on new disks.
 func TestNodesThatLostTheirDisksFormNoCluster(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nil)
 	nodetest.Eventually(t, "the cluster has data", func() error { // a stall of the machine deposes a leader
@@ -128,7 +129,7 @@ func TestNumbersGoOnAboveThoseOfEarlierClusters(t *testing.T) {
 	t.Parallel()
 	before := cluster.FirstNumber(uint64(time.Now().UnixMilli()))
 	floor := before + 1<<45
-	c := nodetest.Start(t, 2, func(config *node.Config) {
+	c := nodetest.StartWithFixedLeader(t, 2, func(config *node.Config) {
 		config.CountFromOne = false
 		if config.ID == "n2" { // which does not form the cluster
 			config.FencingFloor = floor

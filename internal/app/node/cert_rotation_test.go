@@ -29,7 +29,7 @@ import (
 func TestAnotherCATakesOver(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	s := startSecured(t, 3)
+	s := startSecuredWithElections(t, 3, time.Hour)
 	ctx := t.Context()
 	old := s.dial(t, 0, s.with(t, "old", certs.RoleOperator))
 	if _, err := old.ClusterStatus(ctx); err != nil {
@@ -88,7 +88,7 @@ func TestAnotherCATakesOver(t *testing.T) {
 func TestRunningNodesTakeUpRenewedCertificates(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	s := startSecuredFor(t, 3, 10*time.Second)
+	s := startSecuredWithElections(t, 3, 10*time.Second)
 	c := s.dial(t, 0, s.with(t, "mail", certs.RoleApp), client.WithRetryTimeout(0))
 	await := func(works bool) {
 		t.Helper()

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -24,21 +22,18 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	t.Run("through the leader", func(t *testing.T) {
 		t.Parallel()
-		c := nodetest.Start(t, 3, withHTTP)
-		r := dial(t, c.Addrs())
+		c := nodetest.StartWithFixedLeader(t, 3, withHTTP)
+		r := dial(t, c.Addrs(), patient)
 		var others []registry.Registry
 		for _, addr := range c.Addrs() {
-			others = append(others, dialOnly(t, addr))
+			others = append(others, dialOnly(t, addr, patient))
 		}
 		reopen := func(registrytest.TB) registry.Registry {
 			for i := range c.Nodes {
 				c.Stop(i)
 			}
-			for i := range c.Nodes {
-				c.StartNode(i, c.Dir(i))
-			}
-			c.AwaitLeader()
-			return dial(t, c.Addrs())
+			c.StartAll()
+			return dial(t, c.Addrs(), patient)
 		}
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Others: others, Reopen: reopen, Costly: true, Trees: true, Keys: true, Replay: true}
@@ -47,9 +42,9 @@ func TestConformance(t *testing.T) {
 	t.Run("through a follower", func(t *testing.T) {
 		slowtest.Mark(t)
 		t.Parallel()
-		c := nodetest.Start(t, 3, withLastingLeader)
+		c := nodetest.StartWithFixedLeader(t, 3, withHTTP)
 		follower := c.Peers[(c.AwaitLeader()+1)%len(c.Peers)]
-		r := dialOnly(t, follower.Addr)
+		r := dialOnly(t, follower.Addr, patient)
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Costly: true, Trees: true, Keys: true, Replay: true}
 		})
@@ -64,7 +59,7 @@ func TestConformance(t *testing.T) {
 	t.Run("over HTTP", func(t *testing.T) {
 		slowtest.Mark(t)
 		t.Parallel()
-		c := nodetest.Start(t, 3, withLastingLeader)
+		c := nodetest.StartWithFixedLeader(t, 3, withHTTP)
 		follower := c.Nodes[(c.AwaitLeader()+1)%len(c.Peers)]
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: httpRegistry{url: "http://" + follower.HTTPAddr()}, Tier: registry.TierDurable, Costly: true}
@@ -72,15 +67,9 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// withLastingLeader is for tests that an election would fail. Under the race detector, a busy machine
-// can stall the nodes for over a second.
-func withLastingLeader(config *node.Config) {
-	const timeout = 5 * time.Second
-	withHTTP(config)
-	config.Timing.Heartbeat = timeout
-	config.Timing.Election = timeout
-	config.Timing.LeaderLease = timeout
-}
+// patient is for clients of a fixed leader that send the largest requests. The attempt timeout exists
+// to try another node. Here it would only abandon a request that is short of CPU.
+var patient = client.WithAttemptTimeout(nodetest.Patience)
 
 func dial(t *testing.T, addrs []string, options ...client.Option) *client.Client {
 	t.Helper()

@@ -83,7 +83,7 @@ func (p *lossyProxy) serve(from net.Conn) {
 func TestEveryWriteHappensOnceThoughAnswersAreLost(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nil)
+	c := nodetest.StartWithFixedLeader(t, 3, nil)
 	proxies := map[string]*lossyProxy{}
 	for _, addr := range c.Addrs() {
 		proxies[addr] = startLossyProxy(t, addr, 47)

@@ -53,6 +53,7 @@ func withHTTP(config *node.Config) { config.HTTPAddr = "127.0.0.1:0" }
 // TestHealthFollowsWhetherReadsAreAnswered takes the majority away and gives it
 // back, and follows the health service of the node that stays.
 func TestHealthFollowsWhetherReadsAreAnswered(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	dirs := make(map[string]string)
 	c := nodetest.Start(t, 3, func(config *node.Config) {

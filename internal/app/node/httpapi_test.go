@@ -44,7 +44,7 @@ func send(t *testing.T, verb, url, body string, headers ...string) (*http.Respon
 // TestHTTPAPI asks a follower, which hands its calls on.
 func TestHTTPAPI(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, withHTTP)
+	c := nodetest.StartWithFixedLeader(t, 3, withHTTP)
 	url := "http://" + c.Nodes[(c.AwaitLeader()+1)%3].HTTPAddr() + httpapi.Prefix
 	register := func(id string) {
 		t.Helper()

@@ -42,6 +42,7 @@ func startWithValues(t *testing.T, n int, change func(*node.Config)) (*nodetest.
 func objectsIn(dir string) []string { return must(filepath.Glob(filepath.Join(dir, "*", "*"))) }
 
 func TestLargeValuesOverHTTP(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	dir := t.TempDir()
 	nodes, _ := startWithValues(t, 3, func(c *node.Config) { c.ValueStore = dir; c.ClientLimits.RequestBytes = 4 << 20 })
@@ -115,6 +116,7 @@ func TestAChangedOrMissingValueIsAnError(t *testing.T) {
 }
 
 func TestAnEmptyMountPointIsAnOutage(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	dir, away := filepath.Join(t.TempDir(), "values"), filepath.Join(t.TempDir(), "away")
 	nodes, c := startWithValues(t, 1, func(c *node.Config) { c.ValueStore = dir })

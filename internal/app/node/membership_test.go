@@ -110,7 +110,7 @@ func TestRemovingTheLeaderLeavesNoWriteInDoubt(t *testing.T) {
 // that leader.
 func TestANodeJoinsUnderALeaderThatJoinedBefore(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nil)
+	c := nodetest.Start(t, 1, func(config *node.Config) { config.Timing = nodetest.Timing })
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience/2)
 	defer cancel()
 	addrs := append(c.Addrs(), nodetest.FreeAddrs(t, 2)...)

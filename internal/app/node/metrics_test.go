@@ -119,7 +119,7 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 		t.Fatal(err)
 	}
 	table := documented(t, string(text))
-	c := nodetest.Start(t, 3, func(config *node.Config) {
+	c := nodetest.StartWithFixedLeader(t, 3, func(config *node.Config) {
 		withHTTP(config)
 		config.Limits = cluster.Limits{LagInterval: 20 * time.Millisecond}
 	})
@@ -174,7 +174,7 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 // TestTheMetricsOfNodesInOneProcessAreApart looks at who says that it leads.
 func TestTheMetricsOfNodesInOneProcessAreApart(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, withHTTP)
+	c := nodetest.StartWithFixedLeader(t, 3, withHTTP)
 	leader := c.AwaitLeader()
 	leaders := 0
 	for i, n := range c.Nodes {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +25,8 @@ import (
 func TestMain(m *testing.M) {
 	// These tests call nodes directly, so no client hides an unplanned change of leader from them.
 	nodetest.Timing = nodetest.SteadyTiming
+	// As in the holdfast binary. A small heap would otherwise be collected all the time.
+	debug.SetGCPercent(400)
 	os.Exit(paralleltest.Main(m))
 }
 
@@ -83,7 +86,7 @@ func (l *logLines) await(t *testing.T, parts ...string) {
 
 func TestThreeNodesReplicateALifeCycle(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nil)
+	c := nodetest.StartWithFixedLeader(t, 3, nil)
 	ctx := t.Context()
 	leader := c.Nodes[c.AwaitLeader()]
 	if _, err := leader.RegisterProcess(ctx, registration("p1")); err != nil {
@@ -123,7 +126,7 @@ func TestThreeNodesReplicateALifeCycle(t *testing.T) {
 // TestAnyNodeTakesAnyCall goes through a follower with plain gRPC.
 func TestAnyNodeTakesAnyCall(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nil)
+	c := nodetest.StartWithFixedLeader(t, 3, nil)
 	leader := c.AwaitLeader()
 	for i, n := range c.Nodes {
 		if err := n.AwaitLeader(t.Context()); err != nil {

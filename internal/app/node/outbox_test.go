@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -72,8 +73,9 @@ func TestOutboxes_WhoMayRunARelay(t *testing.T) {
 
 // TestDeliverOutbox_LargestRequests fills requests with the rows that grow most on their way into the log.
 func TestDeliverOutbox_LargestRequests(t *testing.T) {
-	// Not parallel: beside the other tests, the race detector makes these calls time out.
-	c, ctx := dialAll(t, nodetest.Start(t, 1, withHTTP)), t.Context()
+	slowtest.Mark(t)
+	t.Parallel()
+	c, ctx := mustClient(t, nodetest.Start(t, 1, withHTTP).Addrs(), patient), t.Context()
 	delivery := registry.OutboxDelivery{Name: "shop", TTLMs: 60_000}
 	nodetest.Eventually(t, "the cluster has outboxes", func() error {
 		lease, err := c.AcquireOutbox(ctx, claimOf("shop"))

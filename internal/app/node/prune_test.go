@@ -19,7 +19,7 @@ func TestAPruneDoesNotHoldUpWrites(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const rows, perEntry, atOnce = 20_000, 1_000, 50
-	cluster := nodetest.Start(t, 3, nil)
+	cluster := nodetest.StartWithFixedLeader(t, 3, nil)
 	c := mustClient(t, cluster.Addrs())
 	ctx := t.Context()
 

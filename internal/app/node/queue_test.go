@@ -37,7 +37,7 @@ func TestFiftyWorkersClaimTenThousandProcessesOnceEach(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const workers, processes, atATime = 50, 10_000, 7
-	cluster := nodetest.Start(t, 3, nil)
+	cluster := nodetest.StartWithFixedLeader(t, 3, nil)
 	c := mustClient(t, cluster.Addrs())
 	var registering sync.WaitGroup
 	for i := range workers {
@@ -93,7 +93,7 @@ func TestFiftyWorkersClaimTenThousandProcessesOnceEach(t *testing.T) {
 // Through a follower too.
 func TestAnIdleWorkerLearnsOfWorkAtOnce(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.Start(t, 3, nil)
+	cluster := nodetest.StartWithFixedLeader(t, 3, nil)
 	c := mustClient(t, cluster.Addrs())
 	for i, addr := range cluster.Addrs() {
 		kind := fmt.Sprint("kind ", i)

@@ -110,7 +110,7 @@ func TestPublicRoute_WithoutCertificates(t *testing.T) {
 // for the client to see the response.
 func TestUnverifiedToken_WithoutALeader(t *testing.T) {
 	t.Parallel()
-	s, ctx := startSecured(t, 3), t.Context()
+	s, ctx := startSecuredWithElections(t, 3, time.Hour), t.Context()
 	s.Stop(1)
 	s.Stop(2)
 	caller := s.raw(t, 0).With("perhaps a new token")

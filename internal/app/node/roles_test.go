@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -96,6 +97,7 @@ func (s *secured) tokens(t *testing.T) func(role registry.Role, kinds ...string)
 // TestEveryRoleOnEveryCall sends an empty request by each route. A caller that is let in gets any
 // other result than a denial of its role.
 func TestEveryRoleOnEveryCall(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	s, ctx := startSecured(t, 1), t.Context()
 	anonymous, token := s.raw(t, 0), s.tokens(t)

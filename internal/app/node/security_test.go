@@ -32,10 +32,20 @@ type secured struct {
 
 func startSecured(t *testing.T, nodes int) *secured {
 	t.Helper()
-	return startSecuredFor(t, nodes, time.Hour)
+	s, secure := newSecured(t, time.Hour)
+	s.Cluster = nodetest.StartWithFixedLeader(t, nodes, secure)
+	return s
 }
 
-func startSecuredFor(t *testing.T, nodes int, nodeLife time.Duration) *secured {
+func startSecuredWithElections(t *testing.T, nodes int, nodeLife time.Duration) *secured {
+	t.Helper()
+	s, secure := newSecured(t, nodeLife)
+	s.Cluster = nodetest.Start(t, nodes, secure)
+	return s
+}
+
+// newSecured creates a CA. The function gives a node its certificate.
+func newSecured(t *testing.T, nodeLife time.Duration) (*secured, func(*node.Config)) {
 	t.Helper()
 	authority, err := certs.NewAuthority()
 	if err != nil {
@@ -45,11 +55,10 @@ func startSecuredFor(t *testing.T, nodes int, nodeLife time.Duration) *secured {
 	if err := authority.Pair().Create(s.file("ca"), s.file("ca-key")); err != nil {
 		t.Fatal(err)
 	}
-	s.Cluster = nodetest.Start(t, nodes, func(c *node.Config) {
+	return s, func(c *node.Config) {
 		c.TLS = s.issue(t, c.ID, certs.RoleNode)
 		c.HTTPAddr = "127.0.0.1:0"
-	})
-	return s
+	}
 }
 
 func (s *secured) file(name string) string { return filepath.Join(s.dir, name+".pem") }
@@ -286,7 +295,7 @@ func TestHTTPAsksWhoCalls(t *testing.T) {
 func TestANodeTellsAboutItselfWithoutALeader(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	s := startSecured(t, 3)
+	s := startSecuredWithElections(t, 3, time.Hour)
 	operator := s.dial(t, 0, s.with(t, "ann", certs.RoleOperator))
 	secret, _, err := operator.CreateToken(t.Context(), registry.TokenRequest{Name: "prometheus", Role: registry.RoleObserver, TTLMs: 600_000})
 	if err != nil {

@@ -136,6 +136,7 @@ func TestAHandoverLeavesNoWriteInDoubt(t *testing.T) {
 // stored and a majority has not. Raft would hand the leadership to that one and
 // leave the caller in doubt.
 func TestAHandoverWaitsForWritesUnderWay(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c, gates := gatedCluster(t, 5, noBackgroundWrites)
 	place := c.AwaitLeader()
@@ -452,6 +453,7 @@ func TestANodeWhoseDiskHangsCanBeStopped(t *testing.T) {
 // TestANodeWhoseDiskIsFullEnds has an append of the leader fail: it must not
 // stay in the cluster and be elected again and again.
 func TestANodeWhoseDiskIsFullEnds(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c, gates := gatedCluster(t, 3, withHTTP)
 	leader := c.AwaitLeader()

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -103,7 +103,7 @@ func followURL(n *node.Node, query string) string {
 
 func TestAStreamResumesAtAnyNodeAsServerSentEvents(t *testing.T) {
 	t.Parallel()
-	nodes := nodetest.Start(t, 3, withHTTP)
+	nodes := nodetest.StartWithFixedLeader(t, 3, withHTTP)
 	job, cursor := newStreamer(t, dialAll(t, nodes), "job"), ""
 	for i, text := range []string{"first\nline", "data: ", "é"} {
 		request := must(http.NewRequestWithContext(t.Context(), "GET", followURL(nodes.Nodes[i], "job_id=job&stream=out"), nil))
@@ -220,12 +220,19 @@ func TestAStreamTokenReplacesCredentialsForItsStreamAlone(t *testing.T) {
 	job := newStreamer(t, c, "job")
 	job.write("out", "public")
 	job.write("log", "private")
-	token := must(work.StreamToken(t.Context(), c, "job", "out", time.Second)).Token
-	// The stream stays open until the token expires.
-	if status, text := s.get(t, 0, httpapi.Prefix+"FollowStream?job_id=job&stream=out&token="+token, ""); status != 200 || !strings.Contains(text, "public") || !strings.Contains(text, "Unauthenticated") {
-		t.Errorf("%d: %s", status, text)
-	}
-	token = must(work.StreamToken(t.Context(), c, "job", "out", 0)).Token
+	nodetest.Eventually(t, "the stream is read before its token expires", func() error {
+		token := must(work.StreamToken(t.Context(), c, "job", "out", time.Second)).Token
+		status, text := s.get(t, 0, httpapi.Prefix+"FollowStream?job_id=job&stream=out&token="+token, "")
+		// The stream stays open until the token expires.
+		if !strings.Contains(text, "Unauthenticated") {
+			t.Fatalf("%d: %s", status, text)
+		}
+		if status != http.StatusOK || !strings.Contains(text, "public") {
+			return fmt.Errorf("%d: %s", status, text)
+		}
+		return nil
+	})
+	token := must(work.StreamToken(t.Context(), c, "job", "out", 0)).Token
 	for path, bearer := range map[string]string{
 		"FollowStream?job_id=job&stream=log&token=" + token: "", "FollowStream?job_id=job&stream=out": "", "FollowStream?job_id=job&stream=log": token,
 		"WatchEvents?process_id=job": token, "ReadValue?job_id=job&entry=input": token,
@@ -266,11 +273,10 @@ func TestTextNeverTakesTheMemoryThatJobsNeed(t *testing.T) {
 	job := newStreamer(t, c, "job")
 	for i := range 80 {
 		job.write(fmt.Sprint(i%4), strings.Repeat("x", 50_000))
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if _, err := work.Submit(ctx, c, "other", nil); err != nil {
+		// A client would hide a rejection by retrying.
+		if _, err := nodes.Nodes[0].RegisterProcess(t.Context(), journal.NewJob(fmt.Sprint("other-", i), "other", registry.JSON("null"))); err != nil {
 			t.Fatalf("after %d writes: %v", i, err)
 		}
-		cancel()
 	}
 	gaps := 0
 	for i := range 4 {

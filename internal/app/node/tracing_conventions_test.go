@@ -31,7 +31,7 @@ func TestSpansFollowTheConventionsAndKeepSecrets(t *testing.T) {
 	const secret = "s3cret"
 	exporter := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter))
-	cluster := nodetest.Start(t, 3, func(c *node.Config) { c.Tracing, c.HTTPAddr = provider, "127.0.0.1:0" })
+	cluster := nodetest.StartWithFixedLeader(t, 3, func(c *node.Config) { c.Tracing, c.HTTPAddr = provider, "127.0.0.1:0" })
 	leader := cluster.AwaitLeader()
 	follower := (leader + 1) % 3
 	if err := cluster.Nodes[follower].AwaitLeader(t.Context()); err != nil {

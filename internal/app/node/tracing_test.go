@@ -101,7 +101,7 @@ func TestOneTraceShowsTheWayOfAWrite(t *testing.T) {
 		t.Cleanup(func() { provider.Shutdown(context.Background()) })
 		return provider
 	}
-	cluster := nodetest.Start(t, 3, func(c *node.Config) {
+	cluster := nodetest.StartWithFixedLeader(t, 3, func(c *node.Config) {
 		c.Tracing, c.HTTPAddr = open(c.ID), "127.0.0.1:0"
 	})
 	leader := cluster.AwaitLeader()

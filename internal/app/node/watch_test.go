@@ -56,7 +56,7 @@ func note(ctx context.Context, c registry.Events, id string, n int) (uint64, err
 func TestTenThousandWaitsOnOneClient(t *testing.T) {
 	slowtest.Mark(t)
 	const waits = 10_000
-	c := nodetest.Start(t, 3, nil)
+	c := nodetest.StartWithFixedLeader(t, 3, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*nodetest.Patience)
 	defer cancel()
 	writer := dial(t, c.Addrs())
@@ -170,6 +170,7 @@ func (f *follower) read(ctx context.Context, through uint64) error {
 // so close that a node which comes back gets one. Each must see the log: in
 // order, without gap or repeat.
 func TestWatchesOutliveNodesAndLeaders(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -267,7 +268,7 @@ func TestWatchesOutliveNodesAndLeaders(t *testing.T) {
 // TestAWatchNeverMixesLives prunes and registers again under followers.
 func TestAWatchNeverMixesLives(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nil)
+	c := nodetest.StartWithFixedLeader(t, 3, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
 	defer cancel()
 	writer, other := dial(t, c.Addrs()), dialOnly(t, c.Addrs()[(c.AwaitLeader()+1)%3])
@@ -456,6 +457,7 @@ func TestAStopEndsStreamsAndTheirClientsGoOn(t *testing.T) {
 // TestANodeThatIsCutOffHandsItsWatchersOn: a follower alone cannot know what it
 // misses, and must not keep those who wait.
 func TestANodeThatIsCutOffHandsItsWatchersOn(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, func(config *node.Config) { config.WatchLimits.Contact = 500 * time.Millisecond })
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)

@@ -18,7 +18,7 @@ import (
 func TestGoAndHTTPWorkersAreListedThroughAFollower(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	nodes := nodetest.Start(t, 3, func(c *node.Config) { c.HTTPAddr = "127.0.0.1:0" })
+	nodes := nodetest.StartWithFixedLeader(t, 3, func(c *node.Config) { c.HTTPAddr = "127.0.0.1:0" })
 	api := "http://" + nodes.Nodes[(nodes.AwaitLeader()+1)%3].HTTPAddr() + "/api/v1/"
 	c := mustClient(t, nodes.Addrs())
 	if _, err := work.Submit(t.Context(), c, "email", 1); err != nil {

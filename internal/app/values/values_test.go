@@ -16,7 +16,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/app/valuestore"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -79,7 +78,7 @@ type member struct {
 func start(t *testing.T, size int) (members []member) {
 	t.Parallel()
 	dir := t.TempDir()
-	nodes := nodetest.Start(t, size, func(*node.Config) {})
+	nodes := nodetest.StartWithFixedLeader(t, size, nil)
 	nodetest.Eventually(t, "the newest format", func() error {
 		for _, n := range nodes.Nodes {
 			if must(n.NodeStatus(t.Context())).Format != fsm.NewestFormat {
