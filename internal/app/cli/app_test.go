@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -56,6 +58,7 @@ func TestGlobalFlags(t *testing.T) {
 }
 
 func TestExitCode_UsageError(t *testing.T) {
+	slowtest.Mark(t)
 	register := "process register --id q --disposition rerunnable --input "
 	for _, test := range []struct{ args, says string }{
 		{"nonsense", "nonsense"},
@@ -260,6 +263,7 @@ func TestExitCode_RejectedCall(t *testing.T) {
 // TestHelp_EveryCommandHasIt walks all commands: each has a summary, a long
 // help and examples, and no example is wrong usage.
 func TestHelp_EveryCommandHasIt(t *testing.T) {
+	slowtest.Mark(t)
 	d := newDesk(t)
 	d.status.Leader = "n1"
 	d.register("hello")
@@ -292,7 +296,7 @@ func TestHelp_EveryCommandHasIt(t *testing.T) {
 					checkFlags(t, cmd.Root(), args)
 					continue
 				}
-				if got := d.run(args...); got.code == cmdline.ExitUsage {
+				if got := d.run(confined(t, args)...); got.code == cmdline.ExitUsage {
 					t.Errorf("the example %v is wrong usage: %s", args, got.stderr)
 				}
 			}
@@ -305,6 +309,17 @@ func TestHelp_EveryCommandHasIt(t *testing.T) {
 		}
 	}
 	walk(Commands())
+}
+
+// confined keeps an example away from the files and ports of a node that runs on this machine.
+func confined(t *testing.T, example []string) (args []string) {
+	for _, arg := range example {
+		args = append(args, strings.TrimPrefix(arg, "/"))
+	}
+	if args[0] == "health" {
+		args = append(args, "--http-addr", nodetest.FreeAddrs(t, 1)[0])
+	}
+	return args
 }
 
 var exampleWord = regexp.MustCompile(`'([^']*)'|"([^"]*)"|([^\s'"]+)`)

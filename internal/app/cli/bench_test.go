@@ -11,7 +11,8 @@ import (
 func TestBench(t *testing.T) {
 	t.Run("json is one object with what was measured", func(t *testing.T) {
 		d := newDesk(t)
-		got := d.run("bench", "--workload", "lifecycle", "--callers", "2", "--time", "50ms", "--warm-up", "0s", "--output", "json")
+		// At a fixed rate, an iteration counts however late it finishes.
+		got := d.run("bench", "--workload", "lifecycle", "--callers", "2", "--rate", "100", "--time", "50ms", "--warm-up", "0s", "--output", "json")
 		if got.code != cmdline.ExitOK {
 			t.Fatalf("exit code %d, stderr %q", got.code, got.stderr)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -56,6 +57,7 @@ func unpack(t *testing.T, path string) map[string]string {
 // TestDebug_BundleHasNoSecrets makes a cluster log all that it can while there are
 // secrets about.
 func TestDebug_BundleHasNoSecrets(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3, func(o *localcluster.Options) { o.TLS = true })

@@ -16,12 +16,14 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // TestCommands_OnRealCluster runs the commands that change something against real
 // nodes, and reads back through others what they did.
 func TestCommands_OnRealCluster(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3)

@@ -19,32 +19,11 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
-	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
-	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
-
-// binary is the program that the end-to-end tests run.
-var binary string
-
-func TestMain(m *testing.M) {
-	supervisor.RunGuardIfRequested()
-	os.Exit(func() int {
-		dir, err := os.MkdirTemp("", "holdfast-e2e-")
-		if err == nil {
-			defer os.RemoveAll(dir)
-			binary, err = gobuild.Holdfast(context.Background(), dir)
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		return paralleltest.Main(m)
-	}())
-}
 
 // site is a cluster of real processes, and the program that talks to it.
 type site struct {
@@ -181,7 +160,6 @@ func (s *site) refusedAsFenced(current uint64, args ...string) {
 
 // TestFailover_LeasesSurvive kills the leader under a held lease.
 func TestFailover_LeasesSurvive(t *testing.T) {
-	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3)

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -86,9 +88,11 @@ func TestJobSubmit_ReportsExistingJob(t *testing.T) {
 	if got := d.run("job", "submit", "k", "1", "--id", "j", "--wait"); got.code != cmdline.ExitCancelled || got.stdout != "" || !strings.Contains(got.stderr, "does not run again") {
 		t.Errorf("%+v", got)
 	}
-	if got := d.run("job", "submit", "k", "--id", "slow", "--wait", "--timeout", "20ms"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "`slow` was submitted") {
-		t.Errorf("%+v", got)
-	}
+	simtime.Test(t, func(t *testing.T) {
+		if got := newDesk(t).run("job", "submit", "k", "--id", "slow", "--wait", "--timeout", "20ms"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "`slow` was submitted") {
+			t.Errorf("%+v", got)
+		}
+	})
 }
 
 func TestJobSubmit_Signal(t *testing.T) {
@@ -131,6 +135,7 @@ func TestJobSubmit_FileEncodings(t *testing.T) {
 }
 
 func TestJobSubmit_InvalidLineSubmitsNothing(t *testing.T) {
+	slowtest.Mark(t)
 	for _, test := range []struct{ line, says string }{
 		{`{"kind":"k",}`, "at column 13"},
 		{`[{"kind":"k"}]`, "one JSON object"},

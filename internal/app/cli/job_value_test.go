@@ -26,6 +26,7 @@ func largeString(t *testing.T, letter string) (value, arg string) {
 }
 
 func TestJobValue_LargeValues(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 1)

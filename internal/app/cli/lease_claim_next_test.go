@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -69,11 +70,13 @@ func TestLeaseNext(t *testing.T) {
 		}
 	})
 	t.Run("the timeout counts on top of the wait", func(t *testing.T) {
-		d := newDesk(t)
-		begun := time.Now()
-		if got := d.next("--wait", "200ms", "--timeout", "100ms"); len(got) != 0 || time.Since(begun) < 200*time.Millisecond {
-			t.Errorf("after %v: %+v", time.Since(begun), got)
-		}
+		simtime.Test(t, func(t *testing.T) {
+			d := newDesk(t)
+			begun := time.Now()
+			if got := d.next("--wait", "200ms", "--timeout", "100ms"); len(got) != 0 || time.Since(begun) < 200*time.Millisecond {
+				t.Errorf("after %v: %+v", time.Since(begun), got)
+			}
+		})
 	})
 	t.Run("what is registered meanwhile ends the wait", func(t *testing.T) {
 		d := newDesk(t)

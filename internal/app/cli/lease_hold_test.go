@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -114,7 +115,13 @@ func TestLeaseHold(t *testing.T) {
 		d.register("p")
 		ready := filepath.Join(t.TempDir(), "ready")
 		taken := make(chan error, 1)
-		go func() { taken <- d.takeOver(ready) }()
+		// The lease must not expire before the command has started.
+		clock := &heldLeaseClock{desk: d}
+		d.server = clock
+		go func() {
+			taken <- d.takeOver(ready)
+			clock.started.Store(new(time.Now()))
+		}()
 		began := time.Now()
 		// Neither the shell nor what it waits for ends by SIGTERM. As long as one
 		// of them has the command's stdout, the command has not ended.
@@ -131,6 +138,19 @@ func TestLeaseHold(t *testing.T) {
 			t.Errorf("the next owner's lease is %+v, %v", lease, err)
 		}
 	})
+}
+
+// heldLeaseClock is a desk whose leases do not age until started is set.
+type heldLeaseClock struct {
+	*desk
+	started atomic.Pointer[time.Time]
+}
+
+func (c *heldLeaseClock) LeaseClock() time.Duration {
+	if started := c.started.Load(); started != nil {
+		return time.Since(*started)
+	}
+	return 0
 }
 
 // takeOver gives the lease of p to another owner, behind its holder's back, as

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // serveEnv is a complete configuration of a node in variables.
@@ -192,6 +193,7 @@ func TestServeAndDev_NodeExit(t *testing.T) {
 // TestServe_PanicExitsBySignal: Go ends a program that panics with 2, after which
 // supervisors leave the node down. SIGQUIT takes the same way out.
 func TestServe_PanicExitsBySignal(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
 	addrs, err := localcluster.FreeAddrs(1)

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -96,6 +97,7 @@ const stubborn = `sh -c 'trap "sleep 0.05; echo TERM > signal" TERM; echo $$ > p
 func TestWorkerRun(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
+	const maxGrace = 9 * time.Second
 	s := newSite(t, 1)
 	run := func(name string, test func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t) })
@@ -129,6 +131,7 @@ func TestWorkerRun(t *testing.T) {
 		w.awaitText("log", "\n1\n2\n3\n")
 	})
 	run("large input that is not read, and endless output", func(t *testing.T) {
+		slowtest.Mark(t)
 		w := s.shellWorker(t, `[ "$HOLDFAST_JOB_ID" != endless ] || yes`)
 		if job, _ := w.result("@" + writeConfig(t, `"`+strings.Repeat("x", 500_000)+`"`)); string(job.Result) != "null" {
 			t.Errorf("%+v", job)
@@ -147,6 +150,7 @@ func TestWorkerRun(t *testing.T) {
 		}
 	})
 	run("background processes may finish the output, but not stay", func(t *testing.T) {
+		slowtest.Mark(t)
 		w := s.shellWorker(t, `setsid sleep 600 & echo $! > pid; (sleep 0.1; echo late) &`)
 		if job, _ := w.result("--id", "cut"); string(job.Result) != `"late"` {
 			t.Errorf("%+v", job)
@@ -157,13 +161,19 @@ func TestWorkerRun(t *testing.T) {
 			t.Error("the worker did not warn")
 		}
 	})
-	run("cancel", func(t *testing.T) {
-		w := s.shellWorker(t, stubborn, "--grace", "1s")
+	run("a cancel begins with SIGTERM", func(t *testing.T) {
+		w := s.shellWorker(t, stubborn, "--grace", maxGrace.String())
+		id := w.submit()
+		w.awaitText("pid", "\n")
+		w.must("job", "cancel", id)
+		w.awaitText("signal", "TERM")
+	})
+	run("a cancel kills after the grace period", func(t *testing.T) {
+		w := s.shellWorker(t, stubborn, "--grace", "10ms")
 		id := w.submit()
 		w.awaitText("pid", "\n")
 		w.must("job", "cancel", id)
 		w.awaitKilled()
-		w.awaitText("signal", "TERM")
 		if _, code := w.result("--id", id); code != cmdline.ExitCancelled {
 			t.Errorf("exit code %d", code)
 		}
@@ -174,10 +184,9 @@ func TestWorkerRun(t *testing.T) {
 			t.Errorf("exit code %d, %+v", code, job.Error)
 		}
 	})
-	run("drain", func(t *testing.T) {
-		w := s.shellWorker(t, `if [ "$(cat)" = 1 ]; then echo > started; until grep -q draining log; do sleep 0.01; done; else `+stubborn+`; fi`, "--drain-timeout", "1s", "--grace", "10ms")
-		short, long := w.submit("1"), w.submit("2")
-		w.awaitText("started", "\n")
+	drain := func(t *testing.T, script, timeout string, want registry.ProcessState) {
+		w := s.shellWorker(t, script, "--drain-timeout", timeout, "--grace", "10ms")
+		id := w.submit()
 		w.awaitText("pid", "\n")
 		w.check(w.process.Process.Signal(syscall.SIGTERM))
 		w.awaitKilled()
@@ -185,14 +194,18 @@ func TestWorkerRun(t *testing.T) {
 		if !w.process.ProcessState.Success() {
 			t.Error(w.process.ProcessState)
 		}
-		for id, want := range map[string]registry.ProcessState{short: registry.StateCompleted, long: registry.StateRunning} {
-			if job, err := work.Status(t.Context(), s.client, id); err != nil || job.State != want || job.Runs.Failures > 0 {
-				t.Errorf("%+v, %v", job, err)
-			}
+		if job, err := work.Status(t.Context(), s.client, id); err != nil || job.State != want || job.Runs.Failures > 0 {
+			t.Errorf("%+v, %v", job, err)
 		}
-		if lease, err := s.client.GetProcessLease(t.Context(), long); err != nil || lease != nil {
+		if lease, err := s.client.GetProcessLease(t.Context(), id); err != nil || lease != nil {
 			t.Errorf("the lease is %+v, %v", lease, err)
 		}
+	}
+	run("a drain lets a command finish", func(t *testing.T) {
+		drain(t, `echo $$ > pid; until grep -q draining log; do sleep 0.01; done`, "1m", registry.StateCompleted)
+	})
+	run("a drain releases a job after its timeout", func(t *testing.T) {
+		drain(t, stubborn, "10ms", registry.StateRunning)
 	})
 	run("a killed worker", func(t *testing.T) {
 		w := s.shellWorker(t, stubborn)
@@ -202,8 +215,8 @@ func TestWorkerRun(t *testing.T) {
 		w.awaitKilled()
 	})
 	run("a lost lease cuts the grace period short", func(t *testing.T) {
+		slowtest.Mark(t)
 		s := newSite(t, 1)
-		const maxGrace = 9 * time.Second
 		w := s.shellWorker(t, stubborn, "--ttl", "1s", "--grace", maxGrace.String())
 		w.submit()
 		w.awaitText("pid", "\n")
