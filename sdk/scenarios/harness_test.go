@@ -176,13 +176,17 @@ func (w *world) start(t *testing.T, language, kind string, settings ...string) *
 		command.args = languages()[language]
 	}
 	p := w.startCommand(t, command.args, slices.Concat(defaults, command.settings, settings))
+	p.logOnFailure(t, language)
+	return p
+}
+
+func (p *worker) logOnFailure(t *testing.T, language string) {
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {
 			t.Logf("the %s worker wrote:\n%.6000s", language, &p.output)
 		}
 	})
-	return p
 }
 
 // startCommand starts a worker with the addresses of the nodes.
@@ -228,7 +232,12 @@ type job struct {
 
 func (w *world) submit(t *testing.T, kind string, p program, s scripts, options ...work.Option) *job {
 	t.Helper()
-	j := &job{world: w, t: t, id: kind + "-" + rand.Text(), scripts: s, effects: make(map[string][]effect)}
+	return w.submitAs(t, kind+"-"+rand.Text(), kind, p, s, options...)
+}
+
+func (w *world) submitAs(t *testing.T, id, kind string, p program, s scripts, options ...work.Option) *job {
+	t.Helper()
+	j := &job{world: w, t: t, id: id, scripts: s, effects: make(map[string][]effect)}
 	w.jobs.Store(j.id, j)
 	_, err := work.Submit(t.Context(), w.client, kind, p, append([]work.Option{work.ID(j.id), work.Backoff(milliseconds(10), 0)}, options...)...)
 	check(t, err)

@@ -24,13 +24,13 @@ import (
 
 var newRelease = flag.String("release", "", "record the suspended jobs of the release `name`")
 
-// A release's fixture has the data directory n1, and jobsFile with a recordedJob for each kind.
-// Its jobs have no deadlines, so the age of the fixture does not matter.
+// A release's fixture has the data directory n1, and jobsFile with each recordedJob by a name.
+// Its jobs have no deadlines within decades, so the age of the fixture does not matter.
 const jobsFile = "jobs.json"
 
-func fixtureOf(r release.Release) string { return filepath.Join("testdata/released", r.Name()+".zip") }
+const fixtureDir = "testdata/released"
 
-// recordedJob is a suspended job, and the effects that it has had.
+// recordedJob is a job of a fixture, and the effects that it has had.
 type recordedJob struct {
 	ID      string              `json:"id"`
 	Effects map[string][]effect `json:"effects"`
@@ -71,13 +71,17 @@ func TestRecordTheStrictJobsOfARelease(t *testing.T) {
 		recorded[kind] = recordedJob{j.id, j.effects}
 	}
 	worker.shutDown(t)
-	check(t, w.cluster.Node(0).Kill())
+	w.packFixture(t, dir, r.Name()+".zip", recorded)
+}
 
+// packFixture kills the node, and packs the cluster's directory.
+func (w *world) packFixture(t *testing.T, dir, name string, recorded map[string]recordedJob) {
+	check(t, w.cluster.Node(0).Kill())
 	text, err := json.MarshalIndent(recorded, "", "  ")
 	check(t, err)
 	check(t, os.WriteFile(filepath.Join(dir, jobsFile), text, 0o600))
 	check(t, os.Remove(w.cluster.Node(0).LogPath()))
-	file, err := os.OpenFile(fixtureOf(r), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	file, err := os.OpenFile(filepath.Join(fixtureDir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if err != nil {
 		t.Fatalf("files of a release are never written again: %v", err)
 	}
@@ -108,7 +112,7 @@ func TestReleasedStrictJobsResume(t *testing.T) {
 	t.Parallel()
 	for _, r := range release.Since(4) {
 		t.Run(r.Name(), func(t *testing.T) {
-			w, recorded := openFixture(t, r)
+			w, recorded := openFixture(t, r.Name()+".zip")
 			for _, language := range languageNames() {
 				t.Run(language, func(t *testing.T) { finishStrictJob(t, w, language, recorded[language]) })
 			}
@@ -119,9 +123,9 @@ func TestReleasedStrictJobsResume(t *testing.T) {
 	}
 }
 
-func openFixture(t *testing.T, r release.Release) (w *world, recorded map[string]recordedJob) {
+func openFixture(t *testing.T, name string) (w *world, recorded map[string]recordedJob) {
 	paralleltest.Await(t)
-	files, err := zip.OpenReader(fixtureOf(r))
+	files, err := zip.OpenReader(filepath.Join(fixtureDir, name))
 	check(t, err)
 	defer files.Close()
 	text, err := fs.ReadFile(files, jobsFile)

@@ -58,6 +58,8 @@ type effect struct {
 	Name   string `json:"name"`
 	Key    string `json:"key"`
 	Number uint64 `json:"number"`
+	// Reply is the JSON that the turn of a chat saves.
+	Reply string `json:"reply,omitempty"`
 }
 
 type response struct {
