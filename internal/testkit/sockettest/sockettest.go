@@ -20,15 +20,18 @@ var networks sync.Map
 type network struct {
 	*simnet.Network
 	hosts atomic.Uint32
+	// caller dials all connections, so that they come from one address, as on loopback.
+	caller *simnet.Endpoint
 }
 
-// newHost returns nil if t runs in real time.
-func newHost(t *testing.T) *simnet.Endpoint {
-	found, ok := networks.Load(t)
-	if !ok {
-		return nil
-	}
-	n := found.(*network)
+// networkOf returns nil if t runs in real time.
+func networkOf(t *testing.T) *network {
+	found, _ := networks.Load(t)
+	n, _ := found.(*network)
+	return n
+}
+
+func (n *network) newHost() *simnet.Endpoint {
 	number := n.hosts.Add(1)
 	return n.Attach(netip.AddrFrom4([4]byte{127, 1, byte(number >> 8), byte(number)}))
 }
@@ -39,7 +42,9 @@ func Simulate(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	simtime.Test(t, func(t *testing.T) {
 		if simtime.Enabled {
-			networks.Store(t, &network{Network: simnet.New()})
+			n := &network{Network: simnet.New()}
+			n.caller = n.newHost()
+			networks.Store(t, n)
 			t.Cleanup(func() { networks.Delete(t) })
 		}
 		f(t)
@@ -55,7 +60,8 @@ func RunSimulated(t *testing.T, name string, f func(t *testing.T)) {
 // Listen listens on a free address until the test finishes.
 func Listen(t *testing.T) net.Listener {
 	t.Helper()
-	if host := newHost(t); host != nil {
+	if n := networkOf(t); n != nil {
+		host := n.newHost()
 		t.Cleanup(func() { host.Close() })
 		return host
 	}
@@ -68,16 +74,13 @@ func Listen(t *testing.T) net.Listener {
 }
 
 // IsSimulated reports whether only a [Dialer] reaches the listeners of t.
-func IsSimulated(t *testing.T) bool {
-	_, ok := networks.Load(t)
-	return ok
-}
+func IsSimulated(t *testing.T) bool { return networkOf(t) != nil }
 
 // Dialer returns a function that connects to the listeners of t.
 func Dialer(t *testing.T) func(ctx context.Context, addr string) (net.Conn, error) {
 	dial := new(net.Dialer).DialContext
-	if host := newHost(t); host != nil {
-		dial = host.DialContext
+	if n := networkOf(t); n != nil {
+		dial = n.caller.DialContext
 	}
 	return func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }
 }
