@@ -180,12 +180,7 @@ func (b *workbench) observe(s Settled) {
 // await waits until this many attempts and rows are settled.
 func (b *workbench) await(n int) []Settled {
 	b.t.Helper()
-	return b.awaitWithin(patience, n)
-}
-
-func (b *workbench) awaitWithin(limit time.Duration, n int) []Settled {
-	b.t.Helper()
-	timeout := time.After(limit)
+	timeout := time.After(patience)
 	for {
 		b.mu.Lock()
 		settled := append([]Settled(nil), b.settled...)

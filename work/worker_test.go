@@ -11,9 +11,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -110,15 +112,19 @@ func TestWorker_HandlerOutcomes(t *testing.T) {
 	}
 }
 
+// Encoding the value can take 30 s under the race detector, but takes no simulated time.
 func TestWorker_ResultTooLarge(t *testing.T) {
-	b := newWorkbench(t)
-	b.register("p", registry.OwnerBound)
-	b.start(b.worker(map[string]handler{"email": answer(strings.Repeat("x", registry.MaxValueBytes), nil)}))
-	b.awaitWithin(time.Minute, 1) // encoding the value can take 30 s under the race detector
-	b.mustEnd("p", registry.StateFailed, FailureOutput)
-	if b.lease("p") != nil {
-		t.Error("the lease was not released")
-	}
+	slowtest.Mark(t)
+	synctest.Test(t, func(t *testing.T) {
+		b := newWorkbench(t)
+		b.register("p", registry.OwnerBound)
+		b.start(b.worker(map[string]handler{"email": answer(strings.Repeat("x", registry.MaxValueBytes), nil)}))
+		b.await(1)
+		b.mustEnd("p", registry.StateFailed, FailureOutput)
+		if b.lease("p") != nil {
+			t.Error("the lease was not released")
+		}
+	})
 }
 
 func answer(value any, err error) handler {
