@@ -2,9 +2,10 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { createHash, randomUUID, subtle } from "node:crypto";
 import { EventEmitter, once } from "node:events";
-import { readFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { createServer, get, request } from "node:http";
 import type { AddressInfo } from "node:net";
+import { devNull } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -72,6 +73,7 @@ test("what could wake a workflow fails on the first run, with its line", async (
     "a query on a new connection": [() => cold.query("SELECT 1"), /database.*run\.step/],
     "a query on an open connection": [() => warm.query("SELECT 1"), /database.*run\.step/],
     "a file": [() => readFile(new URL(import.meta.url)), /a file/],
+    "a write to a file": [() => writeFile(devNull, ""), /a file/],
     "a subprocess": [() => promisify(execFile)("true"), /subprocess/],
     "a client call": [() => f.app.submit("other"), /call to the cluster.*run\.spawn/],
     "a shared promise": [() => pending.then(), /promise from elsewhere/],

@@ -24,6 +24,8 @@ const resources = new Map([
   ["PROCESSWRAP", "a subprocess"],
   ["WORKER", "a thread"],
 ]);
+/** On Node.js 26, these functions have the resource type of the callback API, which is allowed for loggers. */
+const promisedFileFrame = /(read|write)File\w* \(node:internal\/fs\/promises/;
 /** What loggers, exporters and the abort listeners of steps do for their callers cannot influence a workflow. */
 const exemptFrames = [
   /node_modules[\\/](pino|sonic-boom|thread-stream|winston|@sentry[\\/].*transports|@opentelemetry[\\/].*exporter)/,
@@ -111,7 +113,8 @@ function wrapFunctions(): void {
 function noteResource(_id: number, type: string, _trigger: number, resource: object): void {
   const workflow = type === "PROMISE" || type === "Microtask" ? undefined : caller();
   if (!workflow) return;
-  const what = resources.get(type);
+  const isPromised = type === "FSREQCALLBACK" && promisedFileFrame.test(String(captureStack().stack));
+  const what = resources.get(isPromised ? "FSREQPROMISE" : type);
   if (what) forbid(workflow, what);
   else if (type === "TickObject") origins.set(resource, stacks());
   else if (/^(Immediate|[A-Z\d]+)$/.test(type)) workflow.suspect = stacks();
