@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -106,6 +107,7 @@ func TestACompiledSchemaIsUsedAgain(t *testing.T) {
 }
 
 func TestTheCacheOfSchemasIsBounded(t *testing.T) {
+	slowtest.Mark(t)
 	c := newSchemaCache()
 	check := func() {
 		t.Helper()

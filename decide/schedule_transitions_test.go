@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -162,6 +163,7 @@ func pause(s *schedule) { s.change(func() { s.Paused = &registry.Pause{AtMs: s.n
 // people pause the schedule. In the end workers live, and each time outside of the pauses has
 // one job.
 func TestNoTimeIsLostOrHasTwoJobs(t *testing.T) {
+	slowtest.Mark(t)
 	for range 8 {
 		seed := rand.Uint64()
 		random := rand.New(rand.NewPCG(seed, 0))

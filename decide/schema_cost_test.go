@@ -157,6 +157,7 @@ func TestNoRandomSchemaCostsMuch(t *testing.T) {
 }
 
 func TestNoSchemaCostsMuchToCompile(t *testing.T) {
+	slowtest.Mark(t)
 	nested := strings.Repeat(`{"not":`, 120)
 	for name, schema := range map[string]string{
 		"many":           `{"allOf":[` + repeated(2950, `{}`) + `]}`,
@@ -185,6 +186,7 @@ func TestNoSchemaCostsMuchToCompile(t *testing.T) {
 }
 
 func TestNoSelectorsCostMuch(t *testing.T) {
+	slowtest.Mark(t)
 	deep := strings.Repeat(`{"a":`, 100) + "[" + repeated(registry.MaxJSONBytes-1000, "1.5") + "]" + strings.Repeat("}", 100)
 	for name, c := range map[string]struct {
 		selector registry.Selector

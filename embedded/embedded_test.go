@@ -204,6 +204,7 @@ func (d *hangingDisk) StoreLogs(logs []*raft.Log) error {
 }
 
 func TestALeaderWhoseDiskHangsReportsItAndMakesWay(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	disks, resumed := make(map[string]*hangingDisk), make(chan struct{})
 	defer close(resumed)

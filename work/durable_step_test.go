@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -378,6 +379,9 @@ func TestDo_EngineErrorEndsTheAttempt(t *testing.T) {
 	})
 	for name, value := range map[string]any{"a result without a JSON form": math.NaN(), "a result that is too large": strings.Repeat("x", registry.MaxValueBytes)} {
 		t.Run(name, func(t *testing.T) {
+			if name == "a result that is too large" {
+				slowtest.Mark(t)
+			}
 			play(t, func(ctx context.Context, s script) (any, error) {
 				if _, err := work.Do(ctx, s.run, "card", func(context.Context) (any, error) { s.note("card"); return value, nil }); err != nil {
 					_ = s.do(ctx, "wallet", nil)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -71,6 +72,7 @@ func TestDelay_NegativeMeansNone(t *testing.T) {
 // TestDeadline_InThePast fails the job before anybody begins it. No time is no
 // limit, and neither is one that nobody lives to see.
 func TestDeadline_InThePast(t *testing.T) {
+	slowtest.Mark(t)
 	for _, test := range []struct {
 		timeout time.Duration
 		code    string

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -128,6 +129,7 @@ var fanOuts = []struct {
 }
 
 func TestFanOut_ReadsAreLinear(t *testing.T) {
+	slowtest.Mark(t)
 	for _, tc := range fanOuts {
 		t.Run(tc.name, func(t *testing.T) {
 			// With one slot the parent does not linger, so each wait costs a replay.
@@ -140,6 +142,7 @@ func TestFanOut_ReadsAreLinear(t *testing.T) {
 
 // Without the cache, a replay has to read everything again. An attempt still reads it only once.
 func TestFanOut_ReadsOfOneAttemptAreLinearWithoutTheCache(t *testing.T) {
+	slowtest.Mark(t)
 	fastPart := func(int) error {
 		time.Sleep(2 * time.Millisecond)
 		return nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -108,6 +109,9 @@ func TestHooks(t *testing.T) {
 		}, "/1=failed:" + work.FailureOutput},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "a result that cannot be stored" {
+				slowtest.Mark(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				s := &scenario{T: t, r: memory.New()}
 				ctx, stop := context.WithCancel(work.ContextWithHooks(work.ContextWithHooks(t.Context(), s.notingHooks()), work.Hooks{}))

@@ -1,3 +1,5 @@
+//go:build slow
+
 package work_test
 
 import (
@@ -20,7 +22,6 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -28,7 +29,7 @@ import (
 
 var (
 	programSeed  = flag.Uint64("program-seed", 1, "the seed of the first generated handler; 0 picks one at random")
-	programCount = flag.Uint64("programs", slowtest.Choose[uint64](2, 8), "how many handlers each property test generates")
+	programCount = flag.Uint64("programs", 8, "how many handlers each property test generates")
 )
 
 // A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever
@@ -41,7 +42,6 @@ func TestProperty_DeprecatedCalls(t *testing.T) { checkPrograms(t, program{depre
 // It also holds with children and groups. Each child starts once, and a job that is canceled at any
 // write cleans up and leaves nothing running.
 func TestProperty_Trees(t *testing.T) {
-	slowtest.Mark(t)
 	checkPrograms(t, program{trees: true})
 }
 
@@ -258,17 +258,6 @@ func (e *experiment) sendSignals() {
 			_ = work.Signal(e.ctx, e.registry, programJob, name, fmt.Sprint(name, "#", i))
 		}
 	}
-}
-
-// sleepUnlessDone passes time on the fake clock, and reports whether ctx is still live.
-func sleepUnlessDone(ctx context.Context, d time.Duration) bool {
-	if d > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(d):
-		}
-	}
-	return ctx.Err() == nil
 }
 
 // runWorkers starts a worker, and another one if that dies.

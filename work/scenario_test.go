@@ -272,6 +272,17 @@ func (s *scenario) slow(name string, d time.Duration) func(context.Context) (str
 	}
 }
 
+// sleepUnlessDone passes time on the fake clock, and reports whether ctx is still live.
+func sleepUnlessDone(ctx context.Context, d time.Duration) bool {
+	if d > 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+	}
+	return ctx.Err() == nil
+}
+
 func codeOf(err error) string {
 	if failed, ok := errors.AsType[*work.StepError](err); ok {
 		return failed.Code

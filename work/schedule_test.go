@@ -120,6 +120,7 @@ func inBubble(t *testing.T, name string, test func(t *testing.T, s *scheduled)) 
 }
 
 func TestSchedule_MissedRuns(t *testing.T) {
+	slowtest.Mark(t)
 	inBubble(t, "no worker ran", func(t *testing.T, s *scheduled) {
 		s.work("@every 1h", 90*time.Minute)
 		s.mustHaveRun("101T010000Z")
@@ -174,6 +175,7 @@ func (slowLeases) GetProcessLease(ctx context.Context, _ string) (*registry.Proc
 }
 
 func TestSchedule_IsNotDelayedByALongSweep(t *testing.T) {
+	slowtest.Mark(t)
 	inBubble(t, "a sweep hangs", func(t *testing.T, s *scheduled) {
 		if _, err := work.Submit(t.Context(), s, "of others", nil); err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -172,6 +173,7 @@ func TestRetry_SkipsPermanentErrors(t *testing.T) {
 
 // TestSchedules: each time has one job, although two workers have the schedule.
 func TestSchedules(t *testing.T) {
+	slowtest.Mark(t)
 	var mu sync.Mutex // two jobs are due at the same time
 	var ran []string
 	worktest.Run(t, func(w *work.Worker) {

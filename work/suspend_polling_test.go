@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
@@ -76,6 +77,7 @@ func beside(ctx context.Context, other, own func(context.Context) error) error {
 }
 
 func TestSuspension_PollingDoesNotStarveASlowBranch(t *testing.T) {
+	slowtest.Mark(t)
 	for shape, delay := range map[string]time.Duration{
 		"group": 2200 * time.Millisecond, "handler polls": 25 * time.Second, "handler is slow": 4 * time.Second, "ignores its context": 4 * time.Second,
 	} {

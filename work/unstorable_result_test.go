@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 	"github.com/holdfast-registry/holdfast/work"
@@ -36,6 +37,9 @@ func TestStep_UnstorableResultIsNotRetried(t *testing.T) {
 		{"an impossible name is seen before", "a\nb", "paid", asItIs, 0, 0, work.FailureOutput},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			if test.name == "a result that is too large" || test.events > 0 {
+				slowtest.Mark(t)
+			}
 			done := 0
 			worktest.Run(t, func(w *work.Worker) {
 				work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (any, error) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
@@ -36,6 +37,7 @@ func TestSimulatedTime_SkipsAnHour(t *testing.T) {
 }
 
 func TestSimulatedTime_SkipsAMonthInACrashTest(t *testing.T) {
+	slowtest.Mark(t)
 	const month = 30 * 24 * time.Hour
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		start(func(w *work.Worker, _ work.Registry) {

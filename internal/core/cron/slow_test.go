@@ -109,11 +109,12 @@ func changeOfClocks(zone *time.Location, after time.Time) time.Time {
 // TestTimesAreThoseThatClocksShow holds Next and Latest against slowTimes, mostly around
 // changes of the clock.
 func TestTimesAreThoseThatClocksShow(t *testing.T) {
+	slowtest.Mark(t)
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	names := strings.Fields(`Europe/Berlin Europe/Dublin America/New_York America/St_Johns America/Sao_Paulo America/Havana America/Scoresbysund Africa/Casablanca Africa/Cairo
 		Asia/Gaza Asia/Tehran Asia/Amman Asia/Kolkata Atlantic/Azores Australia/Lord_Howe Pacific/Chatham Pacific/Apia Pacific/Kwajalein Antarctica/Troll UTC`)
-	for range slowtest.Choose(100, 1000) {
+	for range 1000 {
 		name := names[r.IntN(len(names))]
 		zone, err := cron.Embedded().Load(name)
 		if err != nil {

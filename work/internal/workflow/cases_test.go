@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -166,6 +167,7 @@ func TestContinue_Sequential(t *testing.T) {
 }
 
 func TestContinue_ThreeOfHundred(t *testing.T) {
+	slowtest.Mark(t)
 	const three = "a3 a41 a77"
 	item := func(name string, bad, good behavior) program {
 		if slices.Contains(strings.Fields(three), name) {

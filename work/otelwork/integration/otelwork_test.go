@@ -1,3 +1,5 @@
+//go:build slow
+
 // These tests of package otelwork need a real node. They have a directory of their own, because
 // `go mod tidy` in a user's module loads the tests of every package that it imports.
 package integration_test

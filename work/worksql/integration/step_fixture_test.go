@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && slow
 
 // These tests of package worksql need a real node. They have a directory of their own, because
 // `go mod tidy` in a user's module loads the tests of every package that it imports.
