@@ -45,15 +45,6 @@ for (const version of [undefined, 1]) {
   void describe(`a native timeout with version ${version ?? 0}`, { concurrency: true }, () => {
     const replay = sharedReplays(node, version);
 
-    for (const shape of ["direct", "after a step", "acted on later"] as const) {
-      test(`does not win against an outcome that is withheld for a slower branch: ${shape}`, async (t) => {
-        const f = new Fixture(t, [node()]);
-        const seen = await replayed(f, version, payBesideSlowBranch(shape));
-        // A strict job keeps the order, and so has to wait for an attempt in which the branch is faster.
-        assert.deepEqual([seen, f.warnings.includes("job attempt failed")], [["card", "card"], version === 1]);
-      });
-    }
-
     test("is not suspected of a branch that merely sleeps", async () => {
       let runs = 0;
       let tookMs = 0;
@@ -249,6 +240,21 @@ for (const version of [undefined, 1]) {
       });
       assert.deepEqual(await warningsOf(node(), id), []);
     });
+  });
+}
+
+// These run alone, because concurrent tests would stall the event loop. A replay cannot make up for a stall between
+// two calls under one timeout (spec 9.16).
+for (const version of [undefined, 1]) {
+  void describe(`a native timeout with version ${version ?? 0}, on an idle event loop`, () => {
+    for (const shape of ["direct", "after a step", "acted on later"] as const) {
+      test(`does not win against an outcome that is withheld for a slower branch: ${shape}`, async (t) => {
+        const f = new Fixture(t, [node()]);
+        const seen = await replayed(f, version, payBesideSlowBranch(shape));
+        // A strict job keeps the order, and so has to wait for an attempt in which the branch is faster.
+        assert.deepEqual([seen, f.warnings.includes("job attempt failed")], [["card", "card"], version === 1]);
+      });
+    }
   });
 }
 

@@ -24,7 +24,8 @@ async function textOf({ app }: Fixture, id: string): Promise<string> {
   return transcript.toString();
 }
 
-void describe("a proxy's 413", { concurrency: true }, () => {
+// On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
+void describe("a proxy's 413", { concurrency: 4 }, () => {
   test("splits a submission, and is a definite error for a lone request", async (t) => {
     const { app, kind } = await limited(t);
     const jobs = await app.submitMany(range(50).map((i) => ({ kind, id: `${kind}-${i}`, input: "x".repeat(200) })));

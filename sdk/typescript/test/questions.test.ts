@@ -46,7 +46,8 @@ function askAcrossDeploy(run: Run, before: Options, after: Options): Promise<unk
   return run.ask("approve", { ...(run.attempt === 1 ? before : after), withinMs });
 }
 
-void describe("a question", { concurrency: true }, () => {
+// On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
+void describe("a question", { concurrency: 4 }, () => {
   test("is listed with its prompt, and asked again after an answer of another type", async (t) => {
     const f = new Fixture(t, [node()]);
     const payload = { cents: 2n ** 60n, note: "<b>" };

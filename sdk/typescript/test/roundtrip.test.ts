@@ -65,7 +65,8 @@ const misread: [string, unknown, Schema, unknown][] = [
   ["a boxed NaN", [Object(NaN)], z.unknown(), [null]],
 ];
 
-void describe("the round trip of a value", { concurrency: true }, () => {
+// On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
+void describe("the round trip of a value", { concurrency: 4 }, () => {
   for (const version of [undefined, 1]) {
     test(`a loss ${version ? "fails a strict job" : "is a warning on another job"}`, async (t) => {
       const f = new Fixture(t, [node()]);

@@ -286,11 +286,14 @@ test("text that the cluster rejects does not fail the job", async (t) => {
 test("a token opens the stream to a browser, and a signal stops a reader", async (t) => {
   const f = new Fixture(t, [node()]);
   const job = f.app.job(f.kind, (run) => run.stream("out").write("hello"));
-  const { id } = await job.submit(null);
+  const { id, submittedAt } = await job.submit(null);
   await assert.rejects(f.app.follow(id, "out", { signal: AbortSignal.timeout(20) }).next(), { name: "TimeoutError" });
   await assert.rejects(f.app.follow("missing", "out").next(), { code: "NotFound" });
   const { token, expiresAt } = await f.app.streamToken(id, "out", { ttlMs: 60_000 });
-  assert.ok(Math.abs(expiresAt.getTime() - Date.now() - 60_000) < 10_000);
+  // These times are all on the cluster's clock, which does not follow a step of the wall clock.
+  const issuedAt = new Date(expiresAt.getTime() - 60_000);
+  const later = await job.submit(null);
+  assert.ok(submittedAt <= issuedAt && issuedAt <= later.submittedAt);
   f.work();
   const query = new URLSearchParams({ job_id: id, stream: "out", token });
   const events = await (await fetch(`${node()}/api/v1/FollowStream?${query.toString()}`)).text();

@@ -26,7 +26,8 @@ async function diverge(f: Fixture, first: (run: Run) => Promise<unknown>, second
   return error?.message;
 }
 
-void describe("strict", { concurrency: true }, () => {
+// On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
+void describe("strict", { concurrency: 4 }, () => {
   test("a job keeps the version that started it", async (t) => {
     const [old, deployed] = [new Fixture(t, [node()]), new Fixture(t, [node()])];
     const handler = (run: Run) => run.waitFor("go").then(() => run.handlerVersion);

@@ -31,7 +31,8 @@ test("a timeout that needs some ticks to win its race wins again", async (t) => 
   assert.deepEqual(seen, ["wallet", "wallet"]);
 });
 
-void describe("timeouts", { concurrency: true }, () => {
+// On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
+void describe("timeouts", { concurrency: 4 }, () => {
   test("a lenient job that restarts does not sit out a long step again", async (t) => {
     const aged = await proxy(t, node(), async ({ method, forward }) => {
       if (method !== "PollJobs") return forward();

@@ -106,7 +106,8 @@ test("a shutdown stores the steps that finish, and releases the job", async (t) 
     }),
     await run.step("second", () => run.attempt),
   ]);
-  const stop = f.work({ drainTimeoutMs: 10 });
+  // With a free slot, the last poll could get the job again and add an attempt.
+  const stop = f.work({ concurrency: 1, drainTimeoutMs: 10 });
   const { id } = await job.submit(null);
   await started.promise;
   await stop();
