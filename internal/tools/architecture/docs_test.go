@@ -130,8 +130,9 @@ func TestTheTableOfContentsHasEveryPage(t *testing.T) {
 	}
 }
 
-// testName is the way in which documents name a test: folder.Test.
-var testName = regexp.MustCompile("`([a-z0-9/]+)\\.((?:Test|Fuzz|Example)\\w*)`")
+// testName is the way in which documents name a test: folder.TestName. A function that is called just
+// Test, such as simtime.Test, is a helper.
+var testName = regexp.MustCompile("`([a-z0-9/]+)\\.((?:Test\\w|Fuzz|Example)\\w*)`")
 var anyTestName = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w*`)
 
 // runTest is a test in a command, where it has no folder.

@@ -258,9 +258,11 @@ var rules = []rule{
 		exampleFrom: "/client", example: "github.com/tidwall/btree",
 	},
 	{
-		name:        "only test packages import testing",
-		reason:      "it registers flags and drags the test machinery into programs",
-		from:        func(name string) bool { return !strings.HasSuffix(path.Base(name), "test") },
+		name:   "only test packages import testing",
+		reason: "it registers flags and drags the test machinery into programs",
+		from: func(name string) bool {
+			return !strings.HasSuffix(path.Base(name), "test") && !within("/internal/testkit/simtime")(name)
+		},
 		banned:      within("testing"),
 		exampleFrom: "/cluster", example: "testing",
 	},
