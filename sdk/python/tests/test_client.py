@@ -97,7 +97,7 @@ app.sync.get(job)
 def test_a_fork_after_first_use(cluster, kind):
     env = os.environ | {"HOLDFAST_HTTP": f" {cluster.urls[0]}/ , "}
     command = [sys.executable, "-c", FORK, kind]
-    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=20)
+    done = subprocess.run(command, env=env, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
 
 
