@@ -137,11 +137,13 @@ func (s *handshaker) awaitCluster() {
 	var told string
 	var toldAt time.Time
 	for s.unjoined() {
-		next := s.bootstrapState().next()
+		state := s.bootstrapState()
+		next := state.next()
 		var err error
 		switch {
 		case next.belongTo != "":
-			h, _ := s.identity.lastGreeting(next.belongTo)
+			// A delayed greeting without a cluster may have replaced this one by now.
+			h := state.heard[next.belongTo]
 			err = s.join(h.ClusterSecret, h.Founding)
 		case next.form:
 			err = s.form()
