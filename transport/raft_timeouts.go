@@ -54,7 +54,7 @@ func (s *inboundRaftConn) readMore(p []byte) (n int, err error) {
 			return n, err
 		}
 		deadline = s.owner.heardFrom(s.peer.NodeID).Add(silence)
-		if now := time.Now(); now.After(deadline) || now.Sub(began) > maxPause {
+		if now := time.Now(); !now.Before(deadline) || now.Sub(began) > maxPause {
 			s.Close() // so that further reads fail at once
 			return 0, fmt.Errorf("node %s stalled for %v in the middle of a request: %w", s.peer.NodeID, now.Sub(began).Round(time.Millisecond), err)
 		}

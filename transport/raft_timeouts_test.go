@@ -2,7 +2,6 @@ package transport
 
 import (
 	"io"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -39,24 +38,6 @@ func (s *stallingReader) Read(p []byte) (int, error) {
 	return s.second.Read(p)
 }
 
-// lateListener accepts connections that time out just after their deadline, as sockets do. The
-// reader of a snapshot retries until the deadline has passed, which would stop a simulated clock.
-type lateListener struct{ net.Listener }
-
-func (l lateListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	return lateConn{conn}, err
-}
-
-type lateConn struct{ net.Conn }
-
-func (c lateConn) SetReadDeadline(deadline time.Time) error {
-	if !deadline.IsZero() {
-		deadline = deadline.Add(time.Nanosecond)
-	}
-	return c.Conn.SetReadDeadline(deadline)
-}
-
 // TestASnapshotThatStandsStill has a sender that hangs in the middle of a
 // snapshot. Raft reads it in its main loop.
 func TestASnapshotThatStandsStill(t *testing.T) {
@@ -69,7 +50,7 @@ func TestASnapshotThatStandsStill(t *testing.T) {
 	// install sends a snapshot that stalls, and returns what the reader got.
 	install := func(t *testing.T, stalled func(sender *raft.NetworkTransport, to raft.ServerAddress, goOn func())) read {
 		n1 := newTestNode(t, "n1", nil)
-		n2 := newTestNodeOn(t, lateListener{sockettest.Listen(t)}, "n2", func(c *Config) { c.Silence = silence })
+		n2 := newTestNode(t, "n2", func(c *Config) { c.Silence = silence })
 		n1.identity.find("n2", n2.address())
 		sender, receiver := raftTransport(t, n1), raftTransport(t, n2)
 		receiver.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil) })
