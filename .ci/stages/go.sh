@@ -14,12 +14,8 @@ stage-go-test() { .ci/hide all .ci/test ./...; }
 stage-go-quick() { .ci/test ./...; }
 
 stage-go-newest() {
-	install_newest_go
-	if [ -n "${NEWEST_GO:-}" ]; then
-		PATH=$(dirname "$NEWEST_GO"):$PATH
-		unset GOROOT
-	fi
-	go version
+	export GOTOOLCHAIN=go1.27.3
+	retry go version # downloads that toolchain
 	stage-go-test
 }
 
@@ -30,6 +26,11 @@ stage-stored-data() {
 	# go-test replays the released logs, but skips the comparisons with the git history.
 	.ci/test "-run=$stored" ./fsm ./internal/testkit/release
 }
+
+# The gate has these slow tests too, since no quick test would notice a wrong role or a repeated commit.
+stage-go-roles() { .ci/test -tags=slow -run=TestEveryRoleOnEveryCall ./internal/app/node; }
+
+stage-go-sql() { .ci/hide all .ci/test -tags=slow ./work/worksql/integration; }
 
 stage-go-clockless() { GOGC=400 .ci/test -tags=slow -timeout=4h "${clockless[@]}"; }
 
@@ -50,15 +51,19 @@ stage-race-short() {
 }
 
 stage-race() {
-	local concurrent packages status=0
+	local concurrent packages
 	concurrent=$(.ci/race-packages)
 	mapfile -t packages < <(grep -vE '/(fsm|cli)$' <<<"$concurrent")
 	# The property tests run at their quick size here, and the months of schedules not at all. They would
 	# add ten minutes, and go-slow runs them in full.
-	.ci/test -race -tags=slow -short '-skip=TestSchedule_AcrossDeploysAndOutages|TestAClusterSurvivesNewAddresses' ./work "${packages[@]}" || status=$?
-	# The slow tests of the CLI spend minutes in separate processes, which the race detector does not see.
+	.ci/test -race -tags=slow -short '-skip=TestSchedule_AcrossDeploysAndOutages|TestAClusterSurvivesNewAddresses' ./work "${packages[@]}"
+}
+
+# The CLI's other slow tests spend minutes in separate processes, which the race detector does not see.
+stage-race-cli() {
+	local slow='Help_EveryCommandHasIt|ExitCode_UsageError|Commands_OnRealCluster|JobValue_LargeValues|JobSubmit_InvalidLine|Serve_Panic|Debug_Bundle|WorkerRun'
 	.ci/test -race ./internal/app/cli
-	return "$status"
+	.ci/test -race -tags=slow "-run=$slow" ./internal/app/cli
 }
 
 # The comparisons with the model make one call at a time, on states that are too small for a

@@ -101,8 +101,6 @@ stage-oldest-python() { from_conda_forge OLDEST_PYTHON python python=3.10; }
 
 stage-oldest-node() { from_conda_forge OLDEST_NODE node nodejs=20; }
 
-install_newest_go() { from_conda_forge NEWEST_GO go go-nocgo=1.27; }
-
 # Compiling buf takes minutes, so this installs its makers' build of the version in tools/go.mod.
 stage-buf() {
 	local version
