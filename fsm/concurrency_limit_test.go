@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -152,6 +153,7 @@ func TestRoomWakesOneClaimOfEachKindAndEachClaimTheNext(t *testing.T) {
 }
 
 func TestAPrefixOverManyLinesTakesSeveralEntries(t *testing.T) {
+	slowtest.Mark(t)
 	const customers = 2*maxReviewed + 1
 	r := newLimitRig(t)
 	r.fillCustomers(customers, customers)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -111,6 +112,7 @@ func (r *rig) keepRenewing(lease *registry.ProcessLease, ms uint64) {
 }
 
 func TestCrashIsolationEndsForASuspectThatKeepsRunning(t *testing.T) {
+	slowtest.Mark(t)
 	for ranMs, probationMs := range map[uint64]uint64{0: minProbationMs, 100_000: 206_000, maxProbationMs: maxProbationMs} {
 		r := newLimitRig(t)
 		r.submit("mail", "long")

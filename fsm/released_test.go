@@ -19,6 +19,7 @@ import (
 
 	releases "github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // A released program has left a file in testdata/released, which is never written
@@ -83,6 +84,7 @@ func (l ReleasedLog) replay(from int) error {
 // TestReleasedLogsComeToTheSameStates replays each log from its beginning, and from
 // each snapshot on.
 func TestReleasedLogsComeToTheSameStates(t *testing.T) {
+	slowtest.Mark(t)
 	for _, r := range releases.All() {
 		t.Run(r.Name(), func(t *testing.T) {
 			logs := releasedLogs(t, r)

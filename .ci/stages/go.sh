@@ -21,10 +21,8 @@ stage-go-newest() {
 
 # Opens what each release has stored. These tests build no release.
 stage-stored-data() {
-	local stored='TestReleased(Outbox|JobsResume|Archives|Folders|Migrations)|TestAReleasedBackup|Frozen|TestEachRelease'
-	.ci/test -tags=slow "-run=$stored" ./internal/e2e
-	# go-test replays the released logs, but skips the comparisons with the git history.
-	.ci/test "-run=$stored" ./fsm ./internal/testkit/release
+	local stored='TestReleased(Logs|Outbox|JobsResume|Archives|Folders|Migrations)|TestAReleasedBackup|Frozen|TestEachRelease'
+	.ci/test -tags=slow "-run=$stored" ./internal/e2e ./fsm ./internal/testkit/release
 }
 
 # The gate has these slow tests too, since no quick test would notice a wrong role or a repeated commit.

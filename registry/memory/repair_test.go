@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -98,6 +99,7 @@ func TestAFilterByFinishTimeNeedsNoStatus(t *testing.T) {
 }
 
 func TestContinueFindsARunningCopyAmongMoreThanAPage(t *testing.T) {
+	slowtest.Mark(t)
 	f := newFailures(t)
 	f.add("job-1", "")
 	for i := range registry.DefaultPageSize {
