@@ -52,7 +52,7 @@ def test_5_mb_pass_through_a_job_its_steps_and_its_children_and_are_replayed(via
 
     async def client():
         submitted = await app.submit(job, Document(text=text))
-        return submitted, await app.result(submitted, timeout=20)
+        return submitted, await app.result(submitted)  # this takes seconds of CPU time
 
     text = "é\n" * 1_250_000
     with running(app):
