@@ -15,13 +15,22 @@ from holdfast_sdk._worker import worker as _worker
 @pytest.mark.parametrize("once", [False, True])
 def test_a_sync_handler_that_outlasts_the_drain_completes(app, kind, once, monkeypatch):
     monkeypatch.setattr(_worker, "_RELEASE_SECONDS", 0)  # the handler outlasts that too
-    began = threading.Event()
+    began, written = threading.Event(), threading.Event()
 
     @app.job(kind, once=once)
     def job(run, _):
+        halt = run._attempt.halt
+
+        def halt_and_stall(*args, **options):
+            """The handler's thread may run before the worker's next statement."""
+            halt(*args, **options)
+            written.wait(20)
+
+        run._attempt.halt = halt_and_stall
         began.set()
         eventually(lambda: run._attempt.halted)
         run.stream("out").write("late")
+        written.set()
         return "sent"
 
     with running(app, drain_timeout=0):

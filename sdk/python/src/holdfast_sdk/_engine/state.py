@@ -171,9 +171,10 @@ class AttemptState(ABC):
 
     # Stopping the handler.
 
-    def halt(self, verdict: Message) -> None:
+    def halt(self, verdict: Message, *, shut_down: bool = False) -> None:
         """Ends the attempt: no further step starts, and what the handler returns is ignored."""
-        self._shut_down = False
+        # This comes first, or a handler's thread that sees the verdict would drop its text.
+        self._shut_down = shut_down
         if self._verdict is None or self._verdict is RESTART:
             self._verdict = verdict
             # The caller may be the handler's task, which must not get two CancelledErrors.
@@ -187,8 +188,7 @@ class AttemptState(ABC):
         if self.root.finished:
             return False
         in_thread = self.root.task is None and not self.halted
-        self.stop()
-        self._shut_down = in_thread
+        self.halt(RELEASE, shut_down=in_thread)
         return in_thread
 
     @property
