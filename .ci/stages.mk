@@ -93,7 +93,7 @@ $(call stage, faults.votes,              paired, full,            jepsen)
 $(call stage, faults.five-nodes,         paired, full,            jepsen)
 $(call stage, faults.upgrade-oldest,     paired, release,         jepsen)
 
-$(call stage, scenarios,                 alone,  gate full sdk,   binary postgres venv npm)
+$(call stage, scenarios,                 alone,  gate full sdk,   binary postgres venv npm newest-node)
 $(call stage, scenarios-long,            alone,  full sdk,        binary postgres venv npm newest-node)
 $(call stage, scenarios-released,        alone,  full sdk,        binary postgres venv npm)
 $(call stage, faults.short,              alone,  gate,            jepsen)
