@@ -66,7 +66,11 @@ stage-race-cli() {
 
 # The comparisons with the model make one call at a time, on states that are too small for a
 # concurrent restore. They run at ten times the size without the race detector.
-stage-race-fsm() { GOGC=400 .ci/test -race -timeout=4h '-skip=Agrees?With(The)?Model' ./fsm/...; }
+stage-race-fsm() {
+	export GOGC=400
+	.ci/test -race -timeout=4h '-skip=Agrees?With(The)?Model' ./fsm/...
+	.ci/test -race -timeout=4h -tags=slow '-run=TestReleasedLogsCome|TestAPrefixOverManyLines|TestCrashIsolationEnds' ./fsm
+}
 
 # When a member's address changes, hashicorp/raft 1.7.3 rewrites its ID with an equal one while
 # updateLastAppended reads that without a lock. So this test is repeated while that is its only race.

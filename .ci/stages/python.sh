@@ -71,8 +71,8 @@ stage-python-workflows() { python_tests "$scratch/python" --override-ini "python
 
 stage-python-oldest() { python_shard "$1" "$scratch/python-oldest" "--ignore-glob=*/$workflow_tests"; }
 
-# The oldest Python has no workflows. These of their tests depend most on the version.
-stage-python-workflows-oldest() { python_tests "$scratch/venv" tests/test_workflow_{cleanups,mistakes,races}.py; }
+# The oldest Python has no workflows, so these run on Python 3.11.
+stage-python-workflows-oldest() { python_tests "$scratch/venv" --override-ini "python_files=$workflow_tests"; }
 
 # Runs more generated workflows than the gate, and the written ones with every fault.
 stage-python-simulation() {

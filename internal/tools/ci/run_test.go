@@ -76,6 +76,10 @@ func TestRun(t *testing.T) {
 			{args: "full", env: failing("tool"), code: 1, ran: "lint tool last", prints: `part.2 +NOT RUN`},
 			{args: "--resume full", ran: "tool part.1 part.2"},
 		},
+		"a run that may skip tests does not count": {
+			{env: []string{"HOLDFAST_TEST_STRICT="}, ran: gate},
+			{args: "--resume", env: []string{"HOLDFAST_TEST_STRICT=1"}, ran: gate},
+		},
 		"only the gate tolerates a repeat": {
 			{env: flaky, ran: gate, prints: `last +FLAKY +\d+ s\n +FLAKY: TestOne`},
 			{args: "--resume full", env: flaky, code: 1, ran: "tool part.2 last"},
