@@ -70,7 +70,7 @@ func TestJobs_CanBeObserved(t *testing.T) {
 		var seen []string
 		for job, err := range work.Watch(t.Context(), r, "p") {
 			check(t, err)
-			seen = append(seen, fmt.Sprintf("%s %s %t", job.State, job.Progress, job.Runs.Parked != nil))
+			seen = append(seen, fmt.Sprintf("%s %s %t", job.State, string(job.Progress), job.Runs.Parked != nil))
 		}
 		if first, last := seen[0], seen[len(seen)-1]; first != "running  false" || last != `completed "half" false` || !slices.Contains(seen, `running "half" true`) {
 			t.Errorf("%q", seen)

@@ -17,7 +17,8 @@ func BadTextIn(value any, text registry.JSON, at string) string {
 	switch {
 	case !utf8.Valid(text):
 		return at
-	case bytes.Contains(text, []byte(`\ufffd`)):
+	case bytes.Contains(text, []byte(`\ufffd`)), bytes.Contains(text, []byte("\ufffd")):
+		// encoding/json replaces an invalid byte with U+FFFD, which Go 1.26 escapes and Go 1.27 does not.
 		return badText(reflect.ValueOf(value), at)
 	}
 	return ""
