@@ -3,6 +3,7 @@
 package ui
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -57,7 +58,8 @@ func (term *Terminal) Emit(value any, text func(t *Table)) error {
 		_, err = term.Stdout.Write(append(line, '\n'))
 		return err
 	}
-	t := &Table{w: tabwriter.NewWriter(term.Stdout, 0, 8, 2, ' ', 0)}
+	out := bufio.NewWriter(term.Stdout)
+	t := &Table{out: out, w: tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)}
 	text(t)
 	return t.flush()
 }
@@ -103,7 +105,9 @@ func (term *Terminal) Report(err error) {
 
 // Table writes aligned columns and remembers the first write error.
 type Table struct {
-	w   *tabwriter.Writer
+	w *tabwriter.Writer
+	// out joins the cells that w writes one by one. A worker in the same terminal could log between them.
+	out *bufio.Writer
 	err error
 }
 
@@ -132,12 +136,11 @@ func (t *Table) Fact(name, value string) {
 
 // Line writes a line without columns.
 func (t *Table) Line(text string) {
-	if _, err := io.WriteString(t.w, text+"\n"); err != nil && t.err == nil {
-		t.err = err
-	}
+	_, err := io.WriteString(t.w, text+"\n")
+	t.err = cmp.Or(t.err, err, t.out.Flush())
 }
 
-func (t *Table) flush() error { return cmp.Or(t.err, t.w.Flush()) }
+func (t *Table) flush() error { return cmp.Or(t.err, t.w.Flush(), t.out.Flush()) }
 
 // Log returns the log that --log-level and --log-format describe.
 func (term *Terminal) Log(byDefault slog.Level) *node.Log {
