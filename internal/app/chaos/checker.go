@@ -80,7 +80,7 @@ type expectations struct {
 
 func newExpectations(h *history) expectations {
 	m, paid := expectations{classes: make(map[jobClass]*expected), submitted: h.submittedFromOutside()}, h.paymentsByJob()
-	offspring := h.scheduleOffspring()
+	offspring, parents := h.scheduleOffspring(), h.parents()
 	for _, j := range h.jobs {
 		for _, s := range []jobClass{j.class(), {kind: j.Identity.Kind}} {
 			u := m.classes[s]
@@ -95,6 +95,8 @@ func newExpectations(h *history) expectations {
 			switch {
 			case j.Parent != nil:
 				u.spawned++
+			case s.input == "" && h.scheduled[parents[j.ID]]:
+				// No round counts such a child. In the total of its kind, it would hide a duplicate.
 			case offspring[j.ID]:
 				u.count++
 			default:

@@ -56,6 +56,13 @@ func TestSchedulesExcludeOnlyTheirOwnJobs(t *testing.T) {
 		"a duplicate names its parent": {func(_, s *story) {
 			s.runScheduled(func() { s.submit(s.b, "twin").Provenance.CausedBy = &registry.CausalRef{ProcessID: "j"} })
 		}, true, "was submitted again as twin"},
+		"a scheduled child in the baseline hides no duplicate": {func(baseline, s *story) {
+			baseline.runScheduled(func() {
+				baseline.record(baseline.now, baseline.b, probe.Report{Event: probe.Submitted, Job: "other"})
+				baseline.addJob("other", "3", registry.StateCompleted).Provenance.CausedBy = &registry.CausalRef{ProcessID: "tick"}
+			})
+			s.submit(s.a, "twin")
+		}, true, "was submitted again as twin"},
 		"a child is lost":              {func(_, s *story) { s.runScheduled(func() {}); s.jobs = s.jobs[:1] }, true, "has 1 job, but 2 in the baseline [lost]"},
 		"a scheduled job has a child":  {func(_, s *story) { s.runScheduled(func() { s.submit(s.b, "twin") }) }, false, uncounted},
 		"it has one only in baseline":  {func(s, _ *story) { s.runScheduled(func() { s.submit(s.b, "twin") }) }, false, uncounted},
