@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type AskOptions, type Holdfast, type Question, type Run, type Schema, Snooze } from "holdfast-sdk";
 import { z } from "zod";
-import { beforeFormat4, eventually, Fixture, proxy, sharedNode, suspended, warningsOf } from "./helpers.js";
+import { beforeFormat4, block, eventually, Fixture, proxy, sharedNode, suspended, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 const withinMs = 60_000;
@@ -321,6 +321,8 @@ void describe("a question", { concurrency: 4 }, () => {
     const sent: string[] = [];
     const f = new Fixture(t, [await beforeFormat4(t, node(), sent)]);
     const id = await start(f, async (run) => {
+      // After a pause, a strict job would store its trace first, which this cluster cannot do.
+      block(100);
       await run.ask("plain", { schema: z.boolean(), withinMs });
       await run.ask("titled", { title: "Refund?", withinMs });
     });

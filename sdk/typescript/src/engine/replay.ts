@@ -20,7 +20,7 @@ const noticeableWorkMs = 250;
 const maxNamesInWarning = 20;
 
 export function rulesFor(job: wire.Attempt, host: Host, trace: Trace, beganAt: number): Rules {
-  const strict = job.strict === true;
+  const strict = job.strict === true && job.traced === true;
   // Waiting for a call that never comes must not use up the attempt.
   const attemptMs = job.timeout_ms || Infinity;
   const delays = { ...host.delays, timeoutMs: Math.min(host.delays.timeoutMs, attemptMs / 8) };
