@@ -122,7 +122,8 @@ func WithCluster(id string) Option {
 }
 
 // WithLogger sets the client's logger, which receives retries at debug level. By default the client
-// logs only the warning described at [Dial], to [slog.Default]. A nil logger disables all logging.
+// logs only the warnings described at [Dial] and [Client.Claim], to [slog.Default]. A nil logger
+// disables all logging.
 func WithLogger(logger *slog.Logger) Option {
 	return func(o *options) { o.logger, o.ownLogger = cmp.Or(logger, slog.New(slog.DiscardHandler)), true }
 }
@@ -220,14 +221,17 @@ var (
 	devWarning sync.Once
 )
 
-// warnOfDev bypasses the silent default logger, because a user who forgot the variable has probably
-// not configured a logger either.
 func (o *options) warnOfDev() {
-	logger := slog.Default()
+	o.warningLogger().Warn("HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev`", "addrs", devAddrs)
+}
+
+// warningLogger bypasses the silent default logger, because a user who has made a beginner's mistake
+// has probably not configured a logger either.
+func (o *options) warningLogger() *slog.Logger {
 	if o.ownLogger {
-		logger = o.logger
+		return o.logger
 	}
-	logger.Warn("HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev`", "addrs", devAddrs)
+	return slog.Default()
 }
 
 func invalid(field, format string, args ...any) error {

@@ -3,8 +3,11 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
@@ -20,6 +23,7 @@ import (
 // the client is closed.
 type Lease struct {
 	leaseOptions
+	tableEntry
 	registry registry.Registry
 	// lifetime is canceled when the client closes.
 	lifetime context.Context
@@ -46,9 +50,14 @@ type Lease struct {
 	end          *leaseError
 	writesBarred bool
 
-	releasing sync.Mutex
+	// endedBy is the other handle whose release has ended this one.
+	endedBy atomic.Pointer[Lease]
+	// releaseLock guards the fields below. Unlike a mutex, a channel lets a claim stop waiting.
+	releaseLock chan struct{}
 	// released is set when there is nothing left to release.
 	released bool
+	// unsettled is the last release with an unknown outcome.
+	unsettled *releaseCall
 }
 
 // Claim acquires the lease of a process for owner, and returns a [Lease] that keeps it renewed. ttl
@@ -62,8 +71,11 @@ type Lease struct {
 //
 // Claim is idempotent: the same owner and incarnation get a live lease back, with the same tokens
 // and a full TTL. After an unknown outcome, or a restart that preserved the identity, simply claim
-// again. Two applications that share an identity would both hold the lease, so use [LocalOwner] to
-// get a unique one.
+// again. Goroutines or applications that share an identity therefore do not exclude each other: use
+// [Lock] for that. Claim logs a warning if this program already has a live handle of the lease.
+//
+// If this program is releasing that lease, Claim waits. If a release had an unknown outcome, Claim
+// first repeats it, and fails if that fails. The new handle then has new tokens.
 //
 // Errors: [*BusyError], [registry.ErrInvalidArgument] for ttl or an option, [registry.ErrNotFound],
 // [registry.ErrTerminal], [registry.ErrOutcomeUnknown], and [ErrLeaseLost] if the response arrived
@@ -79,27 +91,72 @@ func Claim(ctx context.Context, r registry.Registry, processID string, owner reg
 	if err != nil {
 		return nil, err
 	}
-	l.sent = l.clock()
-	claim := l.registry.ClaimProcessLease
-	if l.reclaim {
-		claim = func(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
-			return ClaimOrReclaim(ctx, l.registry, processID, owner, ttlMs)
+	l.key = claimKey{processID, owner.OwnerID, owner.IncarnationID}
+	if err := l.claim(ctx, owner); err != nil {
+		l.discard(err)
+		return nil, err
+	}
+	if slices.ContainsFunc(handles.otherHolders(l), func(other *Lease) bool { return other.Err() == nil }) {
+		logger := slog.Default()
+		if c, ok := r.(*Client); ok {
+			logger = c.options.warningLogger()
 		}
-	}
-	outcome, err := claim(ctx, processID, owner, l.ttlMs())
-	if err == nil && outcome.Busy != nil {
-		err = &BusyError{Holder: *outcome.Busy}
-	}
-	if err != nil {
-		l.cancel(err)
-		return nil, err
-	}
-	l.lease = *outcome.Acquired
-	if _, err := l.startKeeper(); err != nil {
-		l.releaseUnused(ctx)
-		return nil, err
+		logger.Warn("Claim re-entered a lease that this program already holds; use client.Lock for mutual exclusion", "process", processID, "owner", owner.OwnerID)
 	}
 	return l, nil
+}
+
+// claim acquires a lease that no earlier release of this program can free.
+func (l *Lease) claim(ctx context.Context, owner registry.LeaseOwnerIdentity) error {
+	for _, releaser := range handles.beginClaim(l) {
+		if releaser.mayBeLiveIn(l.registry) {
+			if err := releaser.settleRelease(ctx, l.registry); err != nil {
+				return err
+			}
+		}
+	}
+	for {
+		l.sent = l.clock()
+		outcome, err := l.sendClaim(ctx, owner)
+		if err != nil {
+			return err
+		}
+		if outcome.Busy != nil {
+			return &BusyError{Holder: *outcome.Busy}
+		}
+		l.lease = *outcome.Acquired
+		releaser, err := l.startKeeper()
+		if err != nil {
+			l.releaseUnused(ctx)
+		}
+		if releaser == nil {
+			return err
+		}
+		// The release overlapped this claim, or went through another client.
+		if err := releaser.settleRelease(ctx, l.registry); err != nil {
+			return err
+		}
+		ctx = withoutRequestID(ctx) // or the cluster would repeat its response
+	}
+}
+
+func (l *Lease) sendClaim(ctx context.Context, owner registry.LeaseOwnerIdentity) (registry.ProcessLeaseClaimOutcome, error) {
+	if l.reclaim {
+		return ClaimOrReclaim(ctx, l.registry, l.key.processID, owner, l.ttlMs())
+	}
+	return l.registry.ClaimProcessLease(ctx, l.key.processID, owner, l.ttlMs())
+}
+
+func withoutRequestID(ctx context.Context) context.Context {
+	options := registry.OptionsFrom(ctx)
+	options.Session = nil
+	return registry.WithOptions(ctx, options)
+}
+
+// discard cleans up a handle that the caller does not get.
+func (l *Lease) discard(cause error) {
+	handles.remove(l, claiming)
+	l.cancel(cause)
 }
 
 // Keep returns a handle that renews a lease granted by [Client.ClaimNext]. sent is the reading of
@@ -112,15 +169,25 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 		return nil, err
 	}
 	l.lease, l.sent = granted, sent
+	l.key = claimKey{granted.ProcessID, granted.Owner.OwnerID, granted.Owner.IncarnationID}
+	handles.beginClaim(l)
 	if l.clock() >= sent+l.renewEvery {
 		renewal := l.renew(withAttemptTimeout(ctx, l.renewEvery))
 		if renewal.err != nil {
-			l.cancel(renewal.err)
+			l.discard(renewal.err)
 			return nil, renewal.err
 		}
 		l.recordRenewal(renewal, 0)
 	}
-	return l.startKeeper()
+	releaser, err := l.startKeeper()
+	if releaser != nil {
+		err = l.endedByOther("released")
+	}
+	if err != nil {
+		l.discard(err)
+		return nil, err
+	}
+	return l, nil
 }
 
 // Clock returns the monotonic clock that measures the trust window of r's leases. For a [Client] it
@@ -149,6 +216,7 @@ func newLease(ctx context.Context, r registry.Registry, ttl time.Duration, opts 
 		l.lifetime, l.logger = c.ctx, c.options.logger
 	}
 	l.lost, l.keeperDone = make(chan struct{}), make(chan struct{})
+	l.releaseLock = make(chan struct{}, 1)
 	// Call options of the claim, such as a request ID, must not apply to the work.
 	l.ctx, l.cancel = context.WithCancelCause(registry.WithOptions(ctx, registry.CallOptions{}))
 	return l, nil
@@ -163,8 +231,8 @@ func newLease(ctx context.Context, r registry.Registry, ttl time.Duration, opts 
 // call [Lease.Err], which checks the clock.
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Lost returns a channel that is closed when the lease is lost. Releasing or closing the handle
-// does not close it.
+// Lost returns a channel that is closed when the lease is lost, or released through another handle.
+// Releasing or closing this handle does not close it.
 func (l *Lease) Lost() <-chan struct{} { return l.lost }
 
 // Err returns nil while the handle holds the lease, and afterwards an error that matches
@@ -234,8 +302,13 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 	if l.stopKeeper != nil {
 		l.stopKeeper()
 	}
-	if why.reason == ErrLeaseLost {
+	if errors.Is(why.reason, ErrLeaseLost) {
 		close(l.lost)
+	}
+	if barred {
+		handles.remove(l, holding)
+	} else { // the handle is still trusted during its stop time
+		time.AfterFunc(l.stopTime+l.margin, func() { handles.remove(l, holding) })
 	}
 }
 

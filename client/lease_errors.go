@@ -9,17 +9,20 @@ import (
 )
 
 // The reasons why a [Lease] stops being usable. [Lease.Err], the cause of [Lease.Context] and
-// writes that the handle rejects match one of these, and also a [*registry.Error].
+// writes that the handle rejects match one of these, and also a [*registry.Error]. They match both
+// if the lease was released through another handle.
 var (
 	// ErrLeaseLost is returned when the lease has expired (LeaseExpired) or was superseded
 	// (Fenced).
 	ErrLeaseLost = errors.New("lease lost")
 	// ErrLeaseClosed is returned after [Lease.Release], [Lease.Close] or [Client.Close].
 	ErrLeaseClosed = errors.New("lease handle is closed")
+
+	errEndedByOther = errors.Join(ErrLeaseLost, ErrLeaseClosed)
 )
 
-// leaseError is why a handle ended. Its reason is ErrLeaseLost or
-// ErrLeaseClosed.
+// leaseError is why a handle ended. Its reason is ErrLeaseLost, ErrLeaseClosed or
+// errEndedByOther.
 type leaseError struct {
 	reason error
 	// failed is nil for a closed handle: every job closes one, and the message is rarely read.
@@ -51,6 +54,13 @@ func (l *Lease) expiredError(now time.Duration) *leaseError {
 	return &leaseError{reason: ErrLeaseLost, failed: leaseExpired(l.lease.ProcessID,
 		"the lease of process `%s` with fencing token %d may have expired: it was last renewed %v ago with a TTL of %v; stop the work, or claim it again%s",
 		l.lease.ProcessID, l.lease.FencingToken, (now - l.sent).Round(time.Millisecond), l.ttl, why)}
+}
+
+// endedByOther returns the error of a lease that another handle has, for example, "released".
+func (l *Lease) endedByOther(action string) *leaseError {
+	return &leaseError{reason: errEndedByOther, failed: leaseExpired(l.key.processID,
+		"process `%s` was %s through another handle of the same lease: stop the work, and use client.Lock if the handles should exclude each other",
+		l.key.processID, action)}
 }
 
 // BusyError is returned by a claim when another owner holds the lease. It is not a

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"sync"
 	"testing"
 	"time"
@@ -52,7 +53,7 @@ func newLeaseNode(t *testing.T) *leaseNode {
 		clock: &madeClock{now: at}, renewals: make(chan *pb.RenewProcessLeaseRequest, 100),
 		granted: registry.ProcessLease{
 			ProcessID: "p", Owner: registry.LeaseOwnerIdentity{OwnerID: "me", IncarnationID: "1"},
-			LeaseToken: "token", FencingToken: 7, ExpiresAtMs: 1000,
+			LeaseToken: rand.Text(), FencingToken: 7, ExpiresAtMs: 1000,
 		},
 		special: make(map[string]answerFunc),
 	}

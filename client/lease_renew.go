@@ -22,11 +22,15 @@ type renewal struct {
 
 // startKeeper renews the lease until the handle ends or the client closes. Most leases are
 // released before their first renewal, so the goroutine is started lazily, by a timer.
-func (l *Lease) startKeeper() (*Lease, error) {
+// If another handle may have freed the lease, startKeeper only returns that handle.
+func (l *Lease) startKeeper() (releaser *Lease, err error) {
 	now := l.lockAndCheckTime()
 	defer l.mu.Unlock()
 	if l.end != nil {
 		return nil, l.end
+	}
+	if releaser := handles.hold(l); releaser != nil {
+		return releaser, nil
 	}
 	ended := make(chan struct{})
 	timer := time.AfterFunc(min(clockCheckInterval, l.sent+l.renewEvery-now), func() { l.keepRenewed(ended) })
@@ -38,7 +42,7 @@ func (l *Lease) startKeeper() (*Lease, error) {
 			close(l.keeperDone)
 		}
 	}
-	return l, nil
+	return nil, nil
 }
 
 // keepRenewed renews the lease until the handle has ended. One renewal at a time runs in a goroutine

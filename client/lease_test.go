@@ -74,7 +74,7 @@ func TestEveryWriteCarriesTheFence(t *testing.T) {
 	n := newLeaseNode(t)
 	l := n.claim(t)
 	ctx := t.Context()
-	fence := &pb.Fence{LeaseToken: "token", FencingToken: 7}
+	fence := &pb.Fence{LeaseToken: n.granted.LeaseToken, FencingToken: 7}
 	writes := []struct {
 		call func() error
 		sent proto.Message
@@ -174,7 +174,7 @@ func TestRelease(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if want := (&pb.CompleteProcessLeaseRequest{Completion: &pb.ProcessLeaseCompletion{ProcessId: "p", LeaseToken: "token"}}); !proto.Equal(n.last, want) || n.calls() != 2 {
+		if want := (&pb.CompleteProcessLeaseRequest{Completion: &pb.ProcessLeaseCompletion{ProcessId: "p", LeaseToken: n.granted.LeaseToken}}); !proto.Equal(n.last, want) || n.calls() != 2 {
 			t.Errorf("sent %v in %d calls", n.last, n.calls())
 		}
 		if err := l.Err(); !errors.Is(err, ErrLeaseClosed) || context.Cause(l.Context()) != err || isLost(l) || l.TrustLeft() != 0 {

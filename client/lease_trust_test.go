@@ -64,7 +64,7 @@ func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
 		n.clock.pass(ttl / 3)
 		n.awaitRenewal(t)
 		awaitTrust(t, l, trusted-slow)
-		if got := l.Lease(); got.ExpiresAtMs != 2000 || got.FencingToken != 7 || got.LeaseToken != "token" {
+		if got := l.Lease(); got.ExpiresAtMs != 2000 || got.FencingToken != 7 || got.LeaseToken != n.granted.LeaseToken {
 			t.Errorf("renewed: %+v", got)
 		}
 	})

@@ -73,8 +73,9 @@ func (l *Lease) noteCompletion(err error) error {
 	}
 	if _, released := l.registry.(registry.Batches); released {
 		l.Close()
-		l.releasing.Lock()
-		defer l.releasing.Unlock()
+		l.releaseLock <- struct{}{}
+		defer l.unlockRelease()
+		l.endOtherHandles("completed")
 		l.released = true
 	}
 	return nil
