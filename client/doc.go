@@ -70,6 +70,9 @@
 //	defer lease.Release(ctx)
 //	… work under lease.Context(), and write through lease …
 //
+// Claim does not wait, and lets the same owner in again. For mutual exclusion, also between
+// goroutines, use [Lock], which returns the same kind of handle.
+//
 // The handle must stop trusting the lease before the cluster can grant it to another owner. The
 // cluster starts the TTL when it handles the request. The handle cannot know that moment, so it
 // conservatively counts from when the request was first sent:
@@ -98,7 +101,8 @@
 //
 // A handle is finished when the lease is lost, when [Lease.Release] releases it, or when
 // [Lease.Close] or [Client.Close] leaves it to expire. To resume work, claim again. The same owner
-// and incarnation get a live lease back with the same tokens, even after a restart.
+// and incarnation get a live lease back with the same tokens, even after a restart. If a program has
+// several handles of one lease, a release through one of them first ends the others.
 //
 // [LocalOwner] returns an identity that lets other processes on the same host detect that the owner
 // has died. [ClaimOrReclaim] uses it to take over from a crashed owner immediately; claimants on
@@ -145,5 +149,6 @@
 //
 // If a call got no response because its context was done, the error also matches [context.Canceled]
 // or [context.DeadlineExceeded]. If a [Lease] rejects a call locally, the error also matches
-// [ErrLeaseLost] or [ErrLeaseClosed]. Watches return the context's own error if it is done first.
+// [ErrLeaseLost] or [ErrLeaseClosed]. Watches and [Lock] return the context's error if it is done
+// first.
 package client

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -125,7 +126,7 @@ func (s *sweeper) sweepJob(ctx context.Context, record registry.ProcessRecord, s
 	if first == ignoreJob {
 		return false, nil
 	}
-	held, err := s.liveLease(ctx, record.ID)
+	held, err := locks.LiveLease(registry.WithReadLevel(ctx, registry.Stale), w.registry, record.ID)
 	switch {
 	case err != nil:
 		return true, err
@@ -146,17 +147,6 @@ func (s *sweeper) sweepJob(ctx context.Context, record registry.ProcessRecord, s
 		w.report(Settled{JobID: record.ID, Kind: record.Identity.Kind, Outcome: outcome}, nil)
 	}
 	return true, ignoreLostRace(err)
-}
-
-// liveLease returns nil if the lease is free.
-func (s *sweeper) liveLease(ctx context.Context, processID string) (*registry.ProcessLease, error) {
-	var info registry.AnswerInfo
-	ctx = registry.WithAnswerInfo(registry.WithReadLevel(ctx, registry.Stale), &info)
-	lease, err := s.worker.registry.GetProcessLease(ctx, processID)
-	if err != nil || lease == nil || lease.ExpiresAtMs <= info.ClockMs {
-		return nil, err
-	}
-	return lease, nil
 }
 
 // requeue ends the lease of a dead holder. Its own has no TTL, or the job would lose another attempt

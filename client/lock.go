@@ -1,0 +1,84 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Lock waits until it holds the distributed lock with this name, or until ctx is done. The name is
+// the ID of a process, which Lock registers if it is missing. Unlock with [Lease.Release].
+//
+// Each call is a new incarnation, whose owner ID is the host name. So Lock also excludes the other
+// goroutines of this program, and is not reentrant. Waiters read the lease four to eight times a
+// second, keep waiting while the cluster is unreachable, and get the lock in no particular order.
+//
+// ttl and opts are as for [Client.Claim]. ctx is also the parent of [Lease.Context], so its deadline
+// limits the work as well as the wait. A lease that is granted after ctx is done is released, or
+// expires if the cluster is unreachable.
+//
+// Errors: one that matches ctx.Err(), [registry.ErrInvalidArgument], [registry.ErrTerminal] if the
+// process has finished, and [registry.ErrNoLeader] if r is a [Client] that was closed.
+func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
+	options, err := newLeaseOptions(ttl, opts)
+	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
+		return nil, err
+	}
+	// One request ID cannot serve several claims, and a stale read could hide a release.
+	ctx = registry.WithReadLevel(withoutRequestID(ctx), registry.Linearizable)
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	if c, ok := r.(*Client); ok {
+		defer context.AfterFunc(c.ctx, stop)()
+	}
+
+	host, _ := os.Hostname()
+	owner := LocalOwner(cmp.Or(host, "unknown"))
+	mayTakeFrom := func(holder registry.LeaseOwnerIdentity) bool {
+		return holder.SameIncarnation(owner) || options.reclaim && JudgeHolder(holder, owner) == registry.VerdictDead
+	}
+	var lease *Lease
+	maybeGranted := false
+	err = locks.Wait(waiting, r, name, mayTakeFrom, func() (err error) {
+		lease, err = Claim(ctx, r, name, owner, ttl, opts...)
+		if errors.Is(err, registry.ErrNotFound) {
+			if err := locks.Register(ctx, r, name); err != nil {
+				return err
+			}
+			lease, err = Claim(ctx, r, name, owner, ttl, opts...)
+		}
+		if errors.As(err, new(*BusyError)) {
+			return locks.ErrHeld
+		}
+		maybeGranted = maybeGranted || !registry.IsDefinite(err)
+		return err
+	})
+	switch {
+	case err == nil && ctx.Err() == nil:
+		return lease, nil
+	case err == nil:
+		lease.Close()
+		err = ctx.Err()
+	case waiting.Err() != nil && ctx.Err() == nil:
+		return nil, errClientClosed
+	}
+	if maybeGranted {
+		releaseIfHeld(ctx, r, name, owner)
+	}
+	return nil, err
+}
+
+// releaseIfHeld releases a lease that has no handle. After an error, the lease expires instead.
+func releaseIfHeld(ctx context.Context, r registry.Registry, name string, owner registry.LeaseOwnerIdentity) {
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	if held, _ := r.GetProcessLease(ctx, name); held != nil && held.Owner.SameIncarnation(owner) {
+		_ = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: held.LeaseToken})
+	}
+}

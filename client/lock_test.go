@@ -1,0 +1,121 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+)
+
+func mustLock(t *testing.T, r registry.Registry, opts ...LeaseOption) *Lease {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	t.Cleanup(cancel)
+	l, err := Lock(ctx, r, "nightly", ttl, opts...)
+	mustSucceed(t, err)
+	t.Cleanup(l.Close)
+	return l
+}
+
+func TestLock(t *testing.T) {
+	run := func(name string, test func(*testing.T, *faultyRegistry)) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { test(t, newFaultyRegistry(memory.New())) })
+		})
+	}
+	run("excludes goroutines", func(t *testing.T, r *faultyRegistry) {
+		var counter atomic.Int32
+		var group sync.WaitGroup
+		for range 20 {
+			group.Go(func() {
+				l, err := Lock(t.Context(), r, "nightly", ttl)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer l.Release(t.Context())
+				seen := counter.Load()
+				time.Sleep(time.Second)
+				counter.Store(seen + 1)
+			})
+		}
+		group.Wait()
+		if counter.Load() != 20 {
+			t.Errorf("counted to %d", counter.Load())
+		}
+	})
+	run("claims nothing while the lock is held", func(t *testing.T, r *faultyRegistry) {
+		holder := mustLock(t, r).Lease().Owner.OwnerID
+		r.afterClaim = func() error { return errors.New("a waiter has claimed") }
+		ctx, cancel := context.WithTimeout(t.Context(), 2*ttl)
+		defer cancel()
+		_, err := Lock(ctx, r, "nightly", ttl, WithReclaim())
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), holder) {
+			t.Errorf("the error is %v", err)
+		}
+	})
+	run("takes a lease when it expires", func(t *testing.T, r *faultyRegistry) {
+		mustLock(t, r).Close()
+		began := time.Now()
+		mustLock(t, r)
+		if waited := time.Since(began); waited < ttl || waited > ttl+time.Second {
+			t.Errorf("waited for %v", waited)
+		}
+	})
+	run("outlasts an outage and a lost grant", func(t *testing.T, r *faultyRegistry) {
+		recovery := time.Now().Add(time.Minute)
+		r.beforeRead = func() error {
+			if time.Now().Before(recovery) {
+				return failure(registry.CodeNoLeader)
+			}
+			return nil
+		}
+		r.afterClaim = func() error {
+			r.afterClaim = noFault
+			return lostMessage()
+		}
+		if token := mustLock(t, r).Fence().FencingToken; token != 1 {
+			t.Errorf("got token %d instead of the lost grant", token)
+		}
+	})
+	for name, response := range map[string]func() error{"late": noFault, "lost": lostMessage} {
+		run("releases a "+name+" grant after a cancellation", func(t *testing.T, r *faultyRegistry) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			r.afterClaim = func() error {
+				cancel()
+				return response()
+			}
+			if _, err := Lock(ctx, r, "nightly", ttl); !errors.Is(err, context.Canceled) {
+				t.Errorf("the error is %v", err)
+			}
+			if held, err := r.GetProcessLease(t.Context(), "nightly"); held != nil || err != nil {
+				t.Errorf("the lease is %+v, %v", held, err)
+			}
+		})
+	}
+	run("does not wait in vain", func(t *testing.T, r *faultyRegistry) {
+		holder := mustLock(t, r)
+		_, err := Lock(t.Context(), r, "nightly", 0)
+		mustBe(t, err, registry.CodeInvalidArgument)
+		_, err = Lock(t.Context(), r, "", ttl)
+		mustBe(t, err, registry.CodeInvalidArgument)
+		mustSucceed(t, holder.CompleteAndRelease(t.Context(), aSuccess))
+		_, err = Lock(t.Context(), r, "nightly", ttl)
+		mustBe(t, err, registry.CodeTerminal)
+	})
+}
+
+func TestLock_EndsWithItsClient(t *testing.T) {
+	c := newLeaseNode(t).client(t)
+	mustSucceed(t, c.Close())
+	_, err := Lock(t.Context(), c, "nightly", ttl)
+	mustBe(t, err, registry.CodeNoLeader)
+}
