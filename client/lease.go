@@ -24,6 +24,7 @@ import (
 type Lease struct {
 	leaseOptions
 	tableEntry
+	key      claimKey
 	registry registry.Registry
 	// lifetime is canceled when the client closes.
 	lifetime context.Context
@@ -181,7 +182,7 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 	}
 	releaser, err := l.startKeeper()
 	if releaser != nil {
-		err = l.endedByOther("released")
+		err = l.endedByOther()
 	}
 	if err != nil {
 		l.discard(err)
@@ -308,7 +309,7 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 	if barred {
 		handles.remove(l, holding)
 	} else { // the handle is still trusted during its stop time
-		time.AfterFunc(l.stopTime+l.margin, func() { handles.remove(l, holding) })
+		time.AfterFunc(l.ttl, func() { handles.remove(l, holding) })
 	}
 }
 

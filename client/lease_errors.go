@@ -56,11 +56,9 @@ func (l *Lease) expiredError(now time.Duration) *leaseError {
 		l.lease.ProcessID, l.lease.FencingToken, (now - l.sent).Round(time.Millisecond), l.ttl, why)}
 }
 
-// endedByOther returns the error of a lease that another handle has, for example, "released".
-func (l *Lease) endedByOther(action string) *leaseError {
+func (l *Lease) endedByOther() *leaseError {
 	return &leaseError{reason: errEndedByOther, failed: leaseExpired(l.key.processID,
-		"process `%s` was %s through another handle of the same lease: stop the work, and use client.Lock if the handles should exclude each other",
-		l.key.processID, action)}
+		"the lease of process `%s` was released or parked through another handle: stop the work, and use client.Lock for mutual exclusion", l.key.processID)}
 }
 
 // BusyError is returned by a claim when another owner holds the lease. It is not a

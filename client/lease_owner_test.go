@@ -93,6 +93,16 @@ func TestClaimOrReclaim(t *testing.T) {
 			}
 		})
 	}
+	t.Run("Lock does not wait for a dead holder", func(t *testing.T) {
+		s := newSharedOwner(t, held(gone).Owner)
+		_, err := s.ClaimProcessLease(t.Context(), "p", s.owner, registry.MaxLeaseTTLMs)
+		mustSucceed(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		lease, err := Lock(ctx, s, "p", ttl, WithReclaim())
+		mustSucceed(t, err)
+		lease.Close()
+	})
 	t.Run("a registry agrees, and gives the next fencing token", func(t *testing.T) {
 		r := memory.New()
 		input := registry.ProcessInput{Kind: registry.InputExternal}

@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"reflect"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -20,7 +22,7 @@ const releaseTimeout = 5 * time.Second
 // If ctx is already done or is canceled during the call, as in a shutdown, Release still tries for
 // five seconds.
 func (l *Lease) Release(ctx context.Context) error {
-	return l.release(ctx, "released", completeLease)
+	return l.release(ctx, completeLease)
 }
 
 // releaseCall frees a lease. It takes the registry because a claim repeats it through its own
@@ -37,7 +39,7 @@ func completeLease(ctx context.Context, r registry.Registry, completion registry
 // Errors: [registry.ErrInvalidArgument], [registry.ErrTooLarge], and [registry.ErrUnsupported] if
 // the registry has no queue.
 func (l *Lease) ReleaseForRetry(ctx context.Context, retry registry.Retry) error {
-	return l.releaseToQueue(ctx, "released", func(ctx context.Context, queue registry.Queue, completion registry.ProcessLeaseCompletion) error {
+	return l.releaseToQueue(ctx, func(ctx context.Context, queue registry.Queue, completion registry.ProcessLeaseCompletion) error {
 		return queue.ReleaseForRetry(ctx, completion, retry)
 	})
 }
@@ -49,17 +51,17 @@ func (l *Lease) ReleaseForRetry(ctx context.Context, retry registry.Retry) error
 // [registry.ErrUnsupported] if the registry has no queue. After any of these the lease is still
 // held but no longer renewed, so release it.
 func (l *Lease) Park(ctx context.Context, parking registry.Parking) error {
-	return l.releaseToQueue(ctx, "parked", func(ctx context.Context, queue registry.Queue, completion registry.ProcessLeaseCompletion) error {
+	return l.releaseToQueue(ctx, func(ctx context.Context, queue registry.Queue, completion registry.ProcessLeaseCompletion) error {
 		return queue.Park(ctx, completion, parking)
 	})
 }
 
-func (l *Lease) releaseToQueue(ctx context.Context, action string, call func(context.Context, registry.Queue, registry.ProcessLeaseCompletion) error) error {
+func (l *Lease) releaseToQueue(ctx context.Context, call func(context.Context, registry.Queue, registry.ProcessLeaseCompletion) error) error {
 	queue, ok := l.registry.(registry.Queue)
 	if !ok {
 		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "queue"}, "this registry has no job queue")
 	}
-	return l.release(ctx, action, func(ctx context.Context, r registry.Registry, completion registry.ProcessLeaseCompletion) error {
+	return l.release(ctx, func(ctx context.Context, r registry.Registry, completion registry.ProcessLeaseCompletion) error {
 		if given, ok := r.(registry.Queue); ok {
 			return call(ctx, given, completion)
 		}
@@ -67,90 +69,106 @@ func (l *Lease) releaseToQueue(ctx context.Context, action string, call func(con
 	})
 }
 
-func (l *Lease) release(ctx context.Context, action string, call releaseCall) error {
+func (l *Lease) release(ctx context.Context, call releaseCall) error {
 	l.Close()
-	l.releaseLock <- struct{}{}
-	defer l.unlockRelease()
-	if l.released {
-		return nil
-	}
-	l.endOtherHandles(action)
 	if l.superseded() {
 		return nil
-	}
-	send := func(ctx context.Context) error {
-		// Ending this handle has probably caused its release, which must not overtake a parking.
-		if first := l.endedBy.Load(); first != nil {
-			if err := first.settleRelease(ctx, l.registry); err != nil {
-				return err
-			}
-		}
-		return l.sendRelease(ctx, l.registry, call)
 	}
 	err := ctx.Err()
 	inTime := err == nil
 	if inTime {
-		err = send(ctx)
+		err = l.tryRelease(ctx, call)
 	}
 	if err != nil && (!inTime || ctx.Err() == context.Canceled) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancel()
-		err = send(ctx)
+		err = l.tryRelease(ctx, call)
+	}
+	return err
+}
+
+func (l *Lease) tryRelease(ctx context.Context, call releaseCall) error {
+	// The end of this handle has probably caused its release, which must not overtake a parking.
+	if first := l.endedBy.Load(); first != nil {
+		if err := first.settleRelease(ctx, l.registry); err != nil {
+			return err
+		}
+	}
+	return l.unlessReleased(ctx, func() error {
+		l.endOtherHandles()
+		err := l.sendRelease(ctx, l.registry, call)
+		if err != nil && !registry.IsDefinite(err) {
+			l.remember(call)
+		}
+		return err
+	})
+}
+
+// settleRelease waits for a release in flight, and repeats one with an unknown outcome through r.
+func (l *Lease) settleRelease(ctx context.Context, r registry.Registry) error {
+	return l.unlessReleased(ctx, func() error {
+		if l.unsettled == nil {
+			return nil
+		}
+		if err := l.sendRelease(withoutRequestID(ctx), r, *l.unsettled); err != nil {
+			if !registry.IsDefinite(err) || retry.Transient(err) {
+				l.remember(*l.unsettled)
+			}
+			return fmt.Errorf("repeat the earlier release of process `%s`: %w", l.key.processID, err)
+		}
+		return nil
+	})
+}
+
+// unlessReleased calls f with releaseLock. It then unlists the handle, unless a release may still
+// take effect.
+func (l *Lease) unlessReleased(ctx context.Context, f func() error) error {
+	select {
+	case l.releaseLock <- struct{}{}:
+		defer func() { <-l.releaseLock }()
+	case <-ctx.Done():
+		return withCause(ctx, registry.Errorf(registry.CodeNoLeader, registry.Fields{ProcessID: l.key.processID},
+			"stopped waiting for the release of process `%s`: %v", l.key.processID, ctx.Err()), false)
+	}
+	if l.released {
+		return nil
+	}
+	err := f()
+	if l.released || l.unsettled == nil {
+		handles.remove(l, releasing)
 	}
 	return err
 }
 
 // endOtherHandles needs releaseLock.
-func (l *Lease) endOtherHandles(action string) {
+func (l *Lease) endOtherHandles() {
 	handles.beginRelease(l)
 	for _, other := range handles.otherHolders(l) {
 		other.endedBy.Store(l)
 		other.mu.Lock()
-		other.finish(other.endedByOther(action), true)
+		other.finish(other.endedByOther(), true)
 		other.mu.Unlock()
 	}
 }
 
-// sendRelease makes the call, and remembers it for one TTL if its outcome is unknown. No handle
-// renews the lease meanwhile. It needs releaseLock.
+// sendRelease needs releaseLock.
 func (l *Lease) sendRelease(ctx context.Context, r registry.Registry, call releaseCall) error {
 	err := call(ctx, r, registry.ProcessLeaseCompletion{ProcessID: l.lease.ProcessID, LeaseToken: l.lease.LeaseToken})
 	l.released = err == nil
-	if err == nil || registry.IsDefinite(err) {
-		return err
-	}
-	l.unsettled = &call
-	time.AfterFunc(l.ttl, func() {
-		l.releaseLock <- struct{}{}
-		defer l.unlockRelease()
-		if l.unsettled == &call {
-			l.unsettled = nil
-		}
-	})
 	return err
 }
 
-// unlockRelease also unlists the handle, unless a release may still take effect.
-func (l *Lease) unlockRelease() {
-	if l.released || l.unsettled == nil {
-		handles.remove(l, releasing)
-	}
-	<-l.releaseLock
-}
-
-// settleRelease waits for a release in flight, and repeats one with an unknown outcome through r.
-func (l *Lease) settleRelease(ctx context.Context, r registry.Registry) error {
-	select {
-	case l.releaseLock <- struct{}{}:
-	case <-ctx.Done():
-		return withCause(ctx, registry.Errorf(registry.CodeNoLeader, registry.Fields{ProcessID: l.key.processID},
-			"an earlier release of process `%s` is still in flight: %v", l.key.processID, ctx.Err()), false)
-	}
-	defer l.unlockRelease()
-	if l.released || l.unsettled == nil {
-		return nil
-	}
-	return l.sendRelease(withoutRequestID(ctx), r, *l.unsettled)
+// remember retains a release for one TTL, by when its lease has expired. It needs releaseLock.
+func (l *Lease) remember(call releaseCall) {
+	l.unsettled = &call
+	time.AfterFunc(l.ttl, func() {
+		_ = l.unlessReleased(context.Background(), func() error {
+			if l.unsettled == &call {
+				l.unsettled = nil
+			}
+			return nil
+		})
+	})
 }
 
 // mayBeLiveIn reports whether the lease came from r, and its TTL has not elapsed.
@@ -175,8 +193,5 @@ func (l *Lease) releaseUnused(ctx context.Context) {
 	}
 	ctx, cancel := withGrace(registry.WithOptions(ctx, registry.CallOptions{}))
 	defer cancel()
-	l.releaseLock <- struct{}{}
-	defer l.unlockRelease()
-	l.endOtherHandles("released")
-	_ = l.sendRelease(ctx, l.registry, completeLease) // if this fails, the lease expires
+	_ = l.tryRelease(ctx, completeLease) // if this fails, the lease expires
 }

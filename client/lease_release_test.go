@@ -114,10 +114,10 @@ func (s *sharedOwner) mustSupersede(current, old *Lease) {
 	}
 }
 
-func mustBeEndedByOther(t *testing.T, l *Lease, action string) {
+func mustBeEndedByOther(t *testing.T, l *Lease) {
 	t.Helper()
 	for _, err := range []error{l.Err(), context.Cause(l.Context()), appendOne(t.Context(), l)} {
-		if !errors.Is(err, ErrLeaseLost) || !errors.Is(err, ErrLeaseClosed) || !strings.Contains(err.Error(), action+" through another handle") {
+		if !errors.Is(err, ErrLeaseLost) || !errors.Is(err, ErrLeaseClosed) || !strings.Contains(err.Error(), "through another handle") {
 			t.Errorf("the error is %v", err)
 		}
 	}
@@ -137,8 +137,8 @@ func TestRelease_OtherHandles(t *testing.T) {
 		kept, err := Keep(t.Context(), s, first.Lease(), s.LeaseClock(), ttl)
 		mustSucceed(t, err)
 		s.beforeRelease = func() error {
-			mustBeEndedByOther(t, second, "released")
-			mustBeEndedByOther(t, kept, "released")
+			mustBeEndedByOther(t, second)
+			mustBeEndedByOther(t, kept)
 			return nil
 		}
 		mustSucceed(t, first.Release(t.Context()))
@@ -156,7 +156,7 @@ func TestRelease_OtherHandles(t *testing.T) {
 		}
 		mustSucceed(t, first.Park(t.Context(), untilSignal))
 		mustSucceed(t, <-released)
-		mustBeEndedByOther(t, second, "parked")
+		mustBeEndedByOther(t, second)
 		if record, _ := s.GetProcess(t.Context(), "p"); record.Runs.Parked == nil {
 			t.Error("the process is not suspended")
 		}
@@ -166,7 +166,7 @@ func TestRelease_OtherHandles(t *testing.T) {
 		mustBe(t, first.CompleteAndRelease(t.Context(), registry.ProcessAwaitOutput{}), registry.CodeInvalidArgument)
 		mustSucceed(t, second.Err())
 		mustSucceed(t, first.CompleteAndRelease(t.Context(), aSuccess))
-		mustBeEndedByOther(t, second, "completed")
+		mustBeEndedByOther(t, second)
 	})
 	withSharedOwner(t, "survive CompleteProcess and Close", func(t *testing.T, s *sharedOwner) {
 		first, second := s.claim(), s.claim()
@@ -180,7 +180,7 @@ func TestRelease_OtherHandles(t *testing.T) {
 		first.Close()
 		second := s.claim()
 		mustSucceed(t, first.Release(t.Context()))
-		mustBeEndedByOther(t, second, "released")
+		mustBeEndedByOther(t, second)
 	})
 	withSharedOwner(t, "of another registry are not affected", func(t *testing.T, s *sharedOwner) {
 		elsewhere := newSharedOwner(t, s.owner)

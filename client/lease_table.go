@@ -30,7 +30,6 @@ const (
 
 // tableEntry is the part of a handle that the table's mutex guards.
 type tableEntry struct {
-	key   claimKey
 	state handleState
 	// releasers are the handles that were releasing at any time during the claim. A release can
 	// succeed between a grant and its response.

@@ -73,10 +73,11 @@ func (l *Lease) noteCompletion(err error) error {
 	}
 	if _, released := l.registry.(registry.Batches); released {
 		l.Close()
-		l.releaseLock <- struct{}{}
-		defer l.unlockRelease()
-		l.endOtherHandles("completed")
-		l.released = true
+		return l.unlessReleased(context.Background(), func() error {
+			l.endOtherHandles()
+			l.released = true
+			return nil
+		})
 	}
 	return nil
 }

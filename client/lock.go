@@ -56,7 +56,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		if errors.As(err, new(*BusyError)) {
 			return locks.ErrHeld
 		}
-		maybeGranted = maybeGranted || !registry.IsDefinite(err)
+		maybeGranted = maybeGranted || err == nil || !registry.IsDefinite(err)
 		return err
 	})
 	switch {

@@ -58,7 +58,7 @@ func clusterOf(t *testing.T) (*nodetest.Cluster, *client.Client) {
 	return nodes, c
 }
 
-func dial(t *testing.T, nodes *nodetest.Cluster) *client.Client {
+func dial(t testing.TB, nodes *nodetest.Cluster) *client.Client {
 	t.Helper()
 	c, err := client.Dial(nodes.Addrs(), client.WithRetryTimeout(nodetest.Patience))
 	if err != nil {
@@ -99,7 +99,7 @@ func events(t *testing.T, c *client.Client) int {
 	return count
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
