@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -80,6 +81,29 @@ func TestLeaseHold(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	})
+	t.Run("waits for the lease on request, as an owner without liveness", func(t *testing.T) {
+		d := newDesk(t)
+		d.register("p")
+		d.claim("p", "other")
+		server := &releasedOnRead{desk: d}
+		d.server = server
+		got := hold(d, "--wait --owner me --incarnation i", "echo $HOLDFAST_FENCING_TOKEN")
+		if got.code != cmdline.ExitOK || got.stdout != "2\n" || !strings.Contains(got.stderr, `"other" holds`) {
+			t.Errorf("%+v", got)
+		}
+		if server.claimant != (registry.LeaseOwnerIdentity{OwnerID: "me", IncarnationID: "i"}) {
+			t.Errorf("claimed as %+v", server.claimant)
+		}
+	})
+	t.Run("reports a loss that it notices only after the command has exited", func(t *testing.T) {
+		d := newDesk(t)
+		d.register("p")
+		file := filepath.Join(t.TempDir(), "suspended")
+		d.server = jumpingLeaseClock{d, file}
+		if got := hold(d, "", "echo > "+file); got.code != cmdline.ExitLost || !strings.Contains(got.stderr, "may have expired") {
+			t.Errorf("%+v", got)
+		}
+	})
 	t.Run("registers a name on request, once", func(t *testing.T) {
 		d := newDesk(t)
 		if got := hold(d, "", "echo ran"); got.code != cmdline.ExitError || got.stdout != "" || !strings.Contains(got.stderr, "--register") {
@@ -138,6 +162,38 @@ func TestLeaseHold(t *testing.T) {
 			t.Errorf("the next owner's lease is %+v, %v", lease, err)
 		}
 	})
+}
+
+// releasedOnRead is a desk that releases a lease once a waiter has seen it.
+type releasedOnRead struct {
+	*desk
+	claimant registry.LeaseOwnerIdentity
+}
+
+func (r *releasedOnRead) GetProcessLease(ctx context.Context, id string) (*registry.ProcessLease, error) {
+	lease, err := r.desk.GetProcessLease(ctx, id)
+	if lease != nil {
+		err = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: lease.LeaseToken})
+	}
+	return lease, err
+}
+
+func (r *releasedOnRead) ClaimProcessLease(ctx context.Context, id string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
+	r.claimant = owner
+	return r.desk.ClaimProcessLease(ctx, id, owner, ttlMs)
+}
+
+// jumpingLeaseClock is a desk whose leases age by an hour when a file appears.
+type jumpingLeaseClock struct {
+	*desk
+	file string
+}
+
+func (c jumpingLeaseClock) LeaseClock() time.Duration {
+	if _, err := os.Stat(c.file); err != nil {
+		return 0
+	}
+	return time.Hour
 }
 
 // heldLeaseClock is a desk whose leases do not age until started is set.

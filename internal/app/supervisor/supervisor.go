@@ -101,13 +101,14 @@ func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost er
 				_ = p.cmd.Process.Signal(s) // it may have exited
 			}
 		case <-leaseLost:
-			leaseLost, lost = nil, lease.Err()
+			leaseLost = nil
 			p.terminate()
 			trustOver = time.After(lease.TrustLeft())
 		case <-trustOver:
 			p.kill()
 		case err := <-p.exited:
-			if lost != nil {
+			// After a suspension, the exit can be noticed before the loss. Err checks the clock.
+			if lost := lease.Err(); lost != nil {
 				return 0, lost
 			}
 			return exitCode(p.cmd.ProcessState, err), nil

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -23,6 +24,7 @@ type holdFlags struct {
 	ttlMs      uint64
 	ttl, grace time.Duration
 	register   bool
+	wait       bool
 }
 
 func (g *group) leaseHold() *cobra.Command {
@@ -34,6 +36,10 @@ func (g *group) leaseHold() *cobra.Command {
 and releases it afterwards. The exit code is the command's own, or 128 plus the number
 of the signal that killed it. It is 3 if another owner holds the lease (the command is
 not run), and 4 if the lease was lost (the command is terminated).
+
+With --wait, if another owner holds the lease, it waits until it gets the lease or is
+interrupted, also across failovers. Waiters get the lease in no particular order.
+--timeout limits each call, not the wait.
 
 The process must be registered. With --register a missing one is created: it serves
 only as the name of the lock, and is never dispatched to a worker.
@@ -58,6 +64,7 @@ If stdin is not a terminal, the command leads its own process group and signals 
 the whole group. Otherwise it stays in the terminal's group, which receives Ctrl-C
 directly. Processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold nightly --register -- ./backup.sh
+  holdfast lease hold leader --register --wait -- ./scheduler
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
 		Args: cmdline.OneAndCommand("process id", true),
 	}
@@ -66,6 +73,7 @@ directly. Processes left running after the command exits are not covered by the 
 	cmdline.BindTTL(cmd, &flags.ttlMs, "how long the lease lasts without renewal")
 	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "grace period between SIGTERM and SIGKILL when the lease is lost (default a sixth of --ttl)")
 	cmd.Flags().BoolVar(&flags.register, "register", false, "register the process if it does not exist")
+	cmd.Flags().BoolVar(&flags.wait, "wait", false, "wait while another owner holds the lease, instead of exiting with 3")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.complete(cmd); err != nil {
 			return err
@@ -103,13 +111,11 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 	defer signal.Stop(signals)
 
 	if flags.register {
-		if err := registerName(ctx, s, processID); err != nil {
+		if err := locks.Register(ctx, s, processID); err != nil {
 			return err
 		}
 	}
-	// The owner carries no liveness information: if this process dies the command may still be
-	// running, so no other owner may reclaim the lease before it expires.
-	lease, err := client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
+	lease, err := g.acquire(ctx, s, processID, flags, signals)
 	var busy *client.BusyError
 	if errors.As(err, &busy) {
 		return g.showBusy(busy)
@@ -138,17 +144,33 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 	return cmdline.ExitStatus(code)
 }
 
-// registerName registers a process that is only a name for the lease, if there
-// is none. Workers ignore externally owned processes.
-func registerName(ctx context.Context, s remote.Server, id string) error {
-	input := registry.ProcessInput{Kind: registry.InputExternal}
-	_, err := s.RegisterProcess(ctx, registry.ProcessRegistration{
-		ID: id, Input: input, Identity: registry.DeriveIdentity(input), Disposition: registry.ExternallyOwned,
-	})
-	if errors.Is(err, registry.ErrAlreadyExists) {
-		return nil
+// acquire claims the lease. With --wait, it waits only once it has found a holder, so that a wrong
+// address is still an error.
+func (g *group) acquire(ctx context.Context, s remote.Server, processID string, flags holdFlags, signals chan<- os.Signal) (*client.Lease, error) {
+	// The owner carries no liveness information: if this process dies the command may still be
+	// running, so no other owner may reclaim the lease before it expires.
+	claim := func() (*client.Lease, error) {
+		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
 	}
-	return err
+	lease, err := claim()
+	busy, isBusy := errors.AsType[*client.BusyError](err)
+	if !isBusy || !flags.wait {
+		return lease, err
+	}
+	// There is no command to forward signals to, so SIGHUP, for example, ends the wait.
+	signal.Stop(signals)
+	defer supervisor.NotifySignals(signals)
+	if g.term.Format != ui.FormatJSON {
+		fmt.Fprintf(g.term.Stderr, "waiting for the lease, which %q holds\n", busy.Holder.Owner.OwnerID)
+	}
+	err = locks.Wait(ctx, s, processID, flags.owner.SameIncarnation, func() (err error) {
+		lease, err = claim()
+		if errors.As(err, &busy) {
+			return locks.ErrHeld
+		}
+		return err
+	})
+	return lease, err
 }
 
 // releaseLease reports an error, but does not fail the command.
