@@ -3,10 +3,10 @@ package guides_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -49,64 +49,108 @@ func TestLocks_SerialKeyAndFence(t *testing.T) {
 	})
 }
 
-func registerLock(ctx context.Context, c registry.Registry) error {
-	// region register
-	_, err := c.RegisterProcess(ctx, registry.ProcessRegistration{
-		ID:          "nightly",
-		Input:       registry.ProcessInput{Kind: registry.InputExternal},
-		Disposition: registry.ExternallyOwned,
+func TestLocks_Lock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), memory.New()
+		var running atomic.Int32
+		backUp := func(ctx context.Context) error {
+			defer running.Add(-1)
+			if running.Add(1) > 1 {
+				return errors.New("two backups overlap")
+			}
+			time.Sleep(time.Second)
+			return ctx.Err()
+		}
+		backUpAlone := func() error {
+			// region lock
+			lease, err := client.Lock(ctx, c, "nightly", 30*time.Second)
+			if err != nil {
+				return err
+			}
+			defer lease.Release(ctx)
+			return backUp(lease.Context())
+			// endregion
+		}
+		var callers sync.WaitGroup
+		for range 3 {
+			callers.Go(func() {
+				if err := backUpAlone(); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
 	})
-	// endregion
-	return err
 }
 
-func TestLocks_Claim(t *testing.T) {
-	ctx, c := t.Context(), memory.New()
-	check(t, registerLock(ctx, c))
-	withLock := func(hostname string, backUp func(context.Context) error) error {
-		// region claim
-		lease, err := client.Claim(ctx, c, "nightly", client.LocalOwner(hostname), 30*time.Second)
-		if busy, ok := errors.AsType[*client.BusyError](err); ok {
-			return fmt.Errorf("%s has the lock", busy.Holder.Owner.OwnerID)
+func backUpOrGiveUp(ctx context.Context, c registry.Registry, backUp func(context.Context) error) error {
+	// region limit-wait
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	giveUp := time.AfterFunc(5*time.Second, cancel)
+	lease, err := client.Lock(ctx, c, "nightly", 30*time.Second)
+	giveUp.Stop()
+	// endregion
+	if err != nil {
+		return err
+	}
+	defer lease.Release(ctx)
+	return backUp(lease.Context())
+}
+
+func TestLocks_LimitOnlyTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), memory.New()
+		slowBackUp := func(ctx context.Context) error {
+			time.Sleep(time.Minute)
+			return ctx.Err()
 		}
+		rival := must(client.Lock(ctx, c, "nightly", time.Minute))
+		if err := backUpOrGiveUp(ctx, c, slowBackUp); !errors.Is(err, context.Canceled) {
+			t.Errorf("waiting for a held lock returned %v", err)
+		}
+		check(t, rival.Release(ctx))
+		check(t, backUpOrGiveUp(ctx, c, slowBackUp))
+	})
+}
+
+func campaign(ctx context.Context, c registry.Registry, lead func(context.Context)) error {
+	// region election
+	for {
+		lease, err := client.Lock(ctx, c, "leader", 15*time.Second)
 		if err != nil {
 			return err
-		}
-		defer lease.Release(ctx)
-		return backUp(lease.Context())
-		// endregion
-	}
-	succeed := func(context.Context) error { return nil }
-	err := withLock("a", func(context.Context) error { return withLock("b", succeed) })
-	if err == nil || err.Error() != "a has the lock" {
-		t.Errorf("the second claim got %v", err)
-	}
-	check(t, withLock("b", succeed))
-}
-
-func TestLocks_LeaderElection(t *testing.T) {
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	c, hostname, leader := memory.New(), "a", ""
-	check(t, registerLock(ctx, c))
-	lead := func(leading context.Context) {
-		leader = must(c.GetProcessLease(ctx, "nightly")).Owner.OwnerID
-		stop()
-		<-leading.Done()
-	}
-
-	owner := client.LocalOwner(hostname)
-	for ctx.Err() == nil {
-		lease, err := client.Claim(ctx, c, "nightly", owner, 15*time.Second)
-		if err != nil {
-			log.Print(err) // a *client.BusyError names the current leader
-			time.Sleep(time.Second)
-			continue
 		}
 		lead(lease.Context()) // must return when the context is canceled
 		lease.Release(ctx)
 	}
-	if leader != hostname {
-		t.Errorf("the leader was %q", leader)
-	}
+	// endregion
+}
+
+func TestLocks_LeaderElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := memory.New()
+		elected, stopped := make(chan context.CancelFunc, 2), make(chan error, 2)
+		for range 2 {
+			go func() {
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				stopped <- campaign(ctx, c, func(leading context.Context) {
+					elected <- stop
+					<-leading.Done()
+				})
+			}()
+		}
+		for range 2 {
+			time.Sleep(time.Minute)
+			if len(elected) != 1 {
+				t.Fatalf("%d candidates lead", len(elected))
+			}
+			stopLeader := <-elected
+			stopLeader()
+			if err := <-stopped; !errors.Is(err, context.Canceled) {
+				t.Errorf("the stopped candidate returned %v", err)
+			}
+		}
+	})
 }
