@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/junit"
+	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 )
@@ -58,7 +59,8 @@ func (f *verdictFlags) sound(result *run.Result) bool {
 // conclude prints the result of a run, with the totals in the last line.
 func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
 	violations, undecided := result.Verdicts.Violations(), result.Verdicts.Undecided()
-	for _, v := range result.Verdicts {
+	active := slices.DeleteFunc(slices.Clone(result.Verdicts), isIdle)
+	for _, v := range active {
 		fmt.Fprintf(out, "  %-20s %s\n", v.Checker, v.Checked)
 	}
 	for _, v := range violations {
@@ -67,10 +69,14 @@ func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
 	for _, text := range undecided {
 		fmt.Fprintln(out, "inconclusive:", text)
 	}
-	writeSituations(out, result.Met)
+	writeCovered(out, result.Met)
+	fmt.Fprintf(out, "not covered: %d of %d situations and %d of %d checkers, listed in the report\n",
+		len(result.Met.Missed()), len(result.Met), len(result.Verdicts)-len(active), len(result.Verdicts))
 	report := filepath.Join(result.Config.Dir, run.ReportFile)
 	if _, err := os.Stat(report); err == nil {
 		fmt.Fprintln(out, "report:", report)
+	} else {
+		fmt.Fprintln(out, "report: not kept; run with --keep to read it")
 	}
 	fmt.Fprintf(out, "%d ops, %d faults, %d violations\n", result.Ops, result.Faults, len(violations))
 	switch lacking := f.lacking(result); {
@@ -84,20 +90,19 @@ func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
 	return nil
 }
 
-func writeSituations(out io.Writer, counts coverage.Counts) {
-	var seen, missed string
+// isIdle reports whether the history had nothing for a checker: it says so, or all its counts are zero.
+func isIdle(v check.Verdict) bool {
+	return len(v.Violations) == 0 && (strings.HasPrefix(v.Checked, "nothing") || !strings.ContainsAny(v.Checked, "123456789"))
+}
+
+func writeCovered(out io.Writer, counts coverage.Counts) {
+	if len(counts.Missed()) < len(counts) {
+		fmt.Fprintln(out, "situations covered:")
+	}
 	for _, c := range counts {
 		if c.Times > 0 {
-			seen += fmt.Sprintf("  %-20s %d %s\n", c.Name, c.Times, c.Counted)
-		} else {
-			missed += fmt.Sprintf("  %-20s %s (try %s)\n", c.Name, c.Counted, c.Flags)
+			fmt.Fprintf(out, "  %-20s %d %s\n", c.Name, c.Times, c.Counted)
 		}
-	}
-	if seen != "" {
-		fmt.Fprint(out, "situations covered:\n", seen)
-	}
-	if missed != "" {
-		fmt.Fprint(out, "situations not covered:\n", missed)
 	}
 }
 

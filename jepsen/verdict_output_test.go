@@ -45,7 +45,7 @@ func TestExitCodeLastLinesAndJUnitAgree(t *testing.T) {
 			if code != test.code || !strings.HasSuffix(out, test.last) {
 				t.Errorf("ended with %d\n%s%s", code, out, stderr)
 			}
-			if said := regexp.MustCompile(`situations covered:\n  full-log +1 .*\nsituations not covered:\n  leader-fell `); out != "" && !said.MatchString(out) {
+			if said := regexp.MustCompile(`situations covered:\n  full-log +1 .*\nnot covered: \d+ of \d+ situations .*\nreport: .*report.html\n`); out != "" && !said.MatchString(out) {
 				t.Errorf("the situations are not told:\n%s", out)
 			}
 			if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), test.junit) {
