@@ -98,6 +98,7 @@ $(call stage, released-typescript,       alone,  full sdk,        binary postgre
 $(call stage, older-releases-typescript, alone,  release,         binary postgres venv npm newest-node chromium)
 $(call stage, faults.short,              alone,  gate,            jepsen)
 $(call stage, faults.jobs,               alone,  full,            jepsen)
+$(call stage, faults.locks,              alone,  full,            jepsen)
 $(call stage, faults.conversations,      alone,  full,            jepsen)
 $(call stage, faults.failure-handlers,   alone,  full,            jepsen)
 $(call stage, faults.full-state,         alone,  full,            jepsen)

@@ -43,7 +43,7 @@ Mutants:
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&only, "only", "", "comma-separated `names` of mutants (default all)")
-	flags.BoolVar(&quick, "quick", false, "run only the three mutants that are caught fastest")
+	flags.BoolVar(&quick, "quick", false, "run only the four mutants that are caught fastest")
 	flags.DurationVar(&options.Time, "time", 30*time.Second, "maximum duration of the load for each mutant")
 	flags.Uint64Var(&options.Seed, "seed", 1, "seed `number` of the first run")
 	flags.BoolVar(&options.Control, "control", false, "run without mutations; any violation is a failure")

@@ -29,6 +29,9 @@ stage-faults() {
 		inject --workload jobs --time 25s --nemesis kill,pause,partition,clock \
 			--require lease-renewed,lease-paused,wide-cancel,cleanup-child,stale-spawn,tree-continued,rate-full,reservation,serial-kept,unique-running,merged-repeat,step-waited,step-cut-off,budget-exhausted,budget-raised,once-unknown
 		;;
+	locks)
+		inject --workload locks --time 15s --nemesis kill,pause,partition --require lease-shared,release-repeated
+		;;
 	conversations)
 		inject --workload conversations --time 15s --continues 50 --nemesis kill,pause,partition --require continued-as-new,successor,late-repeat
 		;;

@@ -94,9 +94,9 @@ func replayLimits(v *view) *limits {
 }
 
 // untested is the verdict on a run that never used a feature of format 2. A whole run with Go
-// workers has to use it, unless it began in an older format.
+// workers of jobs has to use it, unless it began in an older format.
 func (v *view) untested(why string) (checked, undecided string) {
-	if len(v.Lives) > 0 && len(v.SDK.Reports) == 0 && v.options.Complete && !v.options.Released {
+	if len(v.Lives) > 0 && len(v.SDK.Reports) == 0 && !v.options.Locks && v.options.Complete && !v.options.Released {
 		undecided = why + "; try a longer --time"
 	}
 	return "nothing: " + why, undecided

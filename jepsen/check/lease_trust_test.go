@@ -26,3 +26,30 @@ func TestTrustThatLastsTooLongIsFound(t *testing.T) {
 		})
 	}
 }
+
+func TestCounter_LostUpdates(t *testing.T) {
+	first := history.Hold{Token: 1, Read: 4, Wrote: 5}
+	for _, test := range []struct {
+		name string
+		next history.Hold
+		want Sentence
+	}{
+		{"the next holder continues", history.Hold{Token: 2, Read: 5, Wrote: 6}, ""},
+		{"an unacknowledged increment came between", history.Hold{Token: 3, Read: 6, Wrote: 7}, ""},
+		{"a stale holder could not write", history.Hold{Token: 2, Read: 9}, ""},
+		{"another holder wrote after the read", history.Hold{Token: 2, Read: 5, Wrote: 7}, NoLostUpdate},
+		{"an acknowledged increment is gone", history.Hold{Token: 2, Read: 4, Wrote: 5}, NoLostUpdate},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			h := &history.History{Work: history.Work{Holds: []history.Hold{test.next, first}}}
+			violations, _, _ := checkCounter(newView(h, Options{Locks: true}))
+			expectOnly(t, violations, test.want)
+		})
+	}
+}
+
+func TestCounter_NoIncrementIsInconclusive(t *testing.T) {
+	if _, _, undecided := checkCounter(newView(new(history.History), Options{Locks: true})); undecided == "" {
+		t.Error("a run without increments passed")
+	}
+}

@@ -59,6 +59,9 @@ type replay struct {
 // checkModel replays a history against the model. It skips histories with attempt limits, in which
 // the cluster finishes processes on its own, at revisions that belong to no call.
 func checkModel(v *view) ([]Violation, string, string) {
+	if v.options.Locks {
+		return nil, "nothing: the calls of lease handles are not in the history", ""
+	}
 	if slices.ContainsFunc(workOf(v.Ops), func(j *job) bool { return j.Policy.MaxFailures > 0 }) {
 		return nil, "nothing: attempt limits finish processes without a client call in this history", ""
 	}

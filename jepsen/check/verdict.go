@@ -33,6 +33,7 @@ const (
 	TokensGrow       Sentence = "a claim gets a greater fencing token than every lease grant that has a smaller revision or was acknowledged before the claim was invoked"
 	OneHolder        Sentence = "at most one owner holds a process's lease at any lease time: no lease is granted before the previous one has expired or been released"
 	TrustEndsFirst   Sentence = "a lease handle stops trusting its lease before the next holder acquires it, however late responses arrive"
+	NoLostUpdate     Sentence = "a counter under a lock loses no update: each holder reads every earlier increment, and nobody else writes before it does"
 	NoEarlyRetry     Sentence = "ClaimNext dispatches no process before its retry delay has elapsed"
 	OnlyWhatRuns     Sentence = "ClaimNext dispatches no process whose completion was acknowledged"
 	AttemptsCount    Sentence = "each dispatch of a process has a greater attempt number than the previous one"
@@ -241,6 +242,8 @@ type Options struct {
 	// Upgraded says that the run began with the nodes of any release. When those continue a job,
 	// they keep the recorded failures of its steps.
 	Upgraded bool
+	// Locks means that the workers used locks instead of running jobs.
+	Locks bool
 	// Porcupine bounds the duration of each linearizability search.
 	Porcupine time.Duration
 	// Dir, if set, receives Porcupine's visualizations of non-linearizable histories.
@@ -274,6 +277,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"tokens", each, checkTokens},
 		{"holders", each, checkHolders},
 		{"trust", v, checkTrust},
+		{"counter", v, checkCounter},
 		{"queue", v, checkQueue},
 		{"workers", v, checkWorkers},
 		{"limits", v, checkLimits},

@@ -65,6 +65,12 @@ func renewedHolds(h *history.History) int {
 	return count(h.Holds, func(hold history.Hold) bool { return hold.Renewals > 0 })
 }
 
+func holdsOf(use history.Use) func(*history.History) int {
+	return func(h *history.History) int {
+		return count(h.Holds, func(hold history.Hold) bool { return hold.Use == use })
+	}
+}
+
 func pausedHolds(h *history.History) int {
 	return count(h.Holds, func(hold history.Hold) bool {
 		return slices.ContainsFunc(h.Lives, func(l history.Life) bool {

@@ -32,8 +32,10 @@ func All() []Situation {
 	return []Situation{
 		{"leader-fell", "writes in flight when a leader failed", "--nemesis deaf,kill", writesAtFalls},
 		{"leader-deposed", "writes that a deposed leader reported as unknown", "--nemesis deaf", writesOfDeposed},
-		{"lease-renewed", "lease handles still trusted after a renewal", "--workload jobs", renewedHolds},
-		{"lease-paused", "lease handles used again after their holder was paused", "--workload jobs", pausedHolds},
+		{"lease-renewed", "lease handles still trusted after a renewal", "--workload locks", renewedHolds},
+		{"lease-paused", "lease handles used again after their holder was paused", "--workload locks", pausedHolds},
+		{"lease-shared", "lease handles whose lease was released through another handle", "--workload locks", holdsOf(history.Shared)},
+		{"release-repeated", "failed releases that were repeated after a new claim", "--workload locks", holdsOf(history.AfterFailedRelease)},
 		{"wide-cancel", "trees whose cancellation took several log entries", "--workload jobs", wideCancellations},
 		{"cleanup-child", "children that ran for the cleanup of a canceled parent", "--workload jobs", cleanupChildren},
 		{"stale-spawn", "batches that a parent sent after losing its lease", "--workload jobs", staleSpawns},

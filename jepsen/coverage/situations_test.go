@@ -32,7 +32,7 @@ func everything() *history.History {
 	h.Leaders = []history.Leader{{Node: "n2", Term: 2, AtNs: 100}, {Node: "n1", Term: 1, AtNs: 1}}
 	h.Snapshots = []history.Snapshot{{Bytes: largeBytes, FromNs: 5, ToNs: 25}}
 	h.FullLogs = []history.FullLog{{Node: "n1"}}
-	h.Holds = []history.Hold{{Worker: "w", BeganNs: 10, HeldNs: 20, LookedNs: 50, Renewals: 1}}
+	h.Holds = []history.Hold{{Worker: "w", BeganNs: 10, HeldNs: 20, LookedNs: 50, Renewals: 1}, {Use: history.Shared}, {Use: history.AfterFailedRelease}}
 	h.Lives = []history.Life{{Worker: "w", PausedNs: 21, ResumedNs: 49}}
 	h.Fills = []history.Fill{{FullNs: 10, FreeingNs: 50}}
 	h.Attempts = []history.Attempt{

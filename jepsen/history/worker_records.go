@@ -120,7 +120,7 @@ type Attempt struct {
 	NoRoom   bool       `json:"no_room,omitempty"`
 }
 
-// Hold is a lease that a worker kept with a handle of package client, beside its jobs.
+// Hold is a lease that a worker kept with a handle of package client.
 type Hold struct {
 	Process string `json:"process"`
 	Worker  string `json:"worker"`
@@ -132,7 +132,28 @@ type Hold struct {
 	LookedNs int64 `json:"looked_ns"`
 	// Renewals is how many renewals had been answered by HeldNs.
 	Renewals int64 `json:"renewals,omitempty"`
+	// Use is empty for a lease that is kept until it expires.
+	Use Use `json:"use,omitempty"`
+	// Read is the counter as the holder read it. Wrote is the counter after the holder's increment,
+	// or 0 if none was acknowledged.
+	Read  uint64 `json:"read,omitempty"`
+	Wrote uint64 `json:"wrote,omitempty"`
 }
+
+// Use is the role of a handle in the locks workload.
+type Use string
+
+// The uses.
+const (
+	// Locked is a handle from client.Lock.
+	Locked Use = "locked"
+	// Shared is a handle whose lease was released through another handle.
+	Shared Use = "shared"
+	// AfterFailedRelease is a handle that its owner claimed after a release had failed.
+	AfterFailedRelease Use = "after failed release"
+	// Rival is a handle of another owner, which claimed the lease of one of the last two.
+	Rival Use = "rival"
+)
 
 // Effect is a side effect of a job. It is counted outside of the cluster: there the
 // id of the job and the act make its key.

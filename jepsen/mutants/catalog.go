@@ -291,6 +291,11 @@ func All() []Mutant {
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.TrustEndsFirst}},
 		},
 		{
+			Name: "shared_handle", Breaks: "a release leaves the other handles of its lease trusted", Quick: true,
+			Edits: []variant.Edit{{File: "client/lease_release.go", Old: `range handles.otherHolders(l)`, New: `range handles.otherHolders(l)[:0]`}},
+			Run:   Run{"locks", "none", 5 * time.Second, []check.Sentence{check.TrustEndsFirst}},
+		},
+		{
 			Name: "snapshot_shares", Breaks: "a snapshot shares a session's stored responses with later writes",
 			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},

@@ -136,7 +136,7 @@ func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error
 
 // cannot explains why this machine does not support the run's workload or one of its nemeses, or returns "".
 func (r Run) cannot() string {
-	if w, _ := workload.ByName(r.Workload); w.SDKs && !w.Conversations && !w.Failures {
+	if w, _ := workload.ByName(r.Workload); w.SDKs && !w.Conversations && !w.Failures && !w.Locks {
 		if err := sdkload.CheckTools(w.Bank); err != nil {
 			return err.Error()
 		}
@@ -202,6 +202,13 @@ func (m Mutant) judge(f *Finding, result *run.Result, control bool) (found bool)
 	for _, r := range reports {
 		if r.AtNs <= ended {
 			f.Ops++
+		}
+	}
+	if w, _ := workload.ByName(m.Run.Workload); w.Locks {
+		for _, h := range result.History.Holds {
+			if h.BeganNs <= ended {
+				f.Ops++
+			}
 		}
 	}
 	return true

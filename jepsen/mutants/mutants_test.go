@@ -57,7 +57,7 @@ func TestChoosing(t *testing.T) {
 		}
 		return names
 	}
-	if quick, err := Choose("", true); err != nil || len(quick) != 3 {
+	if quick, err := Choose("", true); err != nil || len(quick) != 4 {
 		t.Errorf("quick are %v, %v", names(quick), err)
 	}
 	if all, err := Choose("", false); err != nil || len(all) != len(All()) {

@@ -109,7 +109,7 @@ func TestWorkersAndViolationsAreOnTheTimeAxis(t *testing.T) {
 	for _, want := range []string{
 		`"label":"timed","from":700,`, `"label":"untimed","from":2000,`, "0.70 s: timed",
 		`{"row":"worker1","label":"worker1.0 is paused","from":100,"to":200,`, `{"row":"worker1","label":"worker1.1 is killed","from":1999,`,
-		`"row":"worker1 jobs"`, `{"row":"held-1","label":"worker1.0, fencing token 4","from":50,"to":99}`, "not covered",
+		`"row":"worker1 jobs"`, `{"row":"held-1","label":"worker1.0, fencing token 4","from":50,"to":99}`, "not covered</b> (try <code>--workload locks</code>)",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the page has no %s", want)

@@ -9,13 +9,14 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
+	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
 // valuesDir is the value store that the nodes share, in the directory of a run.
 const valuesDir = "values"
 
-// sdkLoad is a workload of package sdkload, or [workload.Failures].
+// sdkLoad is a workload of package sdkload, [workload.Failures] or [workload.Locks].
 type sdkLoad interface {
 	Start(load context.Context)
 	Finish(ctx context.Context) error
@@ -35,7 +36,7 @@ func (s *setup) checkSDKs() error {
 	if s.TLS || s.Upgrades() {
 		return fmt.Errorf("workload %s supports neither --tls nor the upgrade nemeses", s.Workload)
 	}
-	if s.workload.Conversations || s.workload.Failures {
+	if s.workload.Conversations || s.workload.Failures || s.workload.Locks {
 		return nil
 	}
 	if s.workload.Workflows {
@@ -76,6 +77,12 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 			return err
 		}
 		r.sdks = failures
+	case r.workload.Locks:
+		locks, err := workload.NewLocks(ctx, r.recorder, r.admin, []string{r.Worker, WorkerCommand}, worker.Options{Addrs: r.cluster.Addrs(), Seed: r.Seed})
+		if err != nil {
+			return err
+		}
+		r.sdks = locks
 	case r.workload.SDKs:
 		load, err := sdkload.New(ctx, options)
 		if err != nil {

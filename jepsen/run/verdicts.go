@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/report"
+	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
 // The files that checking writes to the run's directory.
@@ -22,9 +23,13 @@ const (
 
 // Judge checks a history, and writes the verdicts and the report to dir.
 func Judge(dir string, config *Config, h *history.History) (*Result, error) {
-	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease(), Upgraded: len(config.Programs) > 0}
+	w, _ := workload.ByName(config.Workload) // a saved run may name none
+	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease(), Upgraded: len(config.Programs) > 0, Locks: w.Locks}
 	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: coverage.In(h), Ops: len(h.Ops) + len(h.SDK.Reports)}
 	result.Ops += len(h.Failures.Generations) + len(h.Failures.Reads)
+	if w.Locks {
+		result.Ops += len(h.Holds)
+	}
 	for _, f := range h.Faults {
 		if _, found := check.BrokenBy(f.Name); !found && f.Phase == history.Begin {
 			result.Faults++

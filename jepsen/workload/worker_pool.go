@@ -101,12 +101,7 @@ func (ws *Workers) Run(load context.Context) error {
 	var working sync.WaitGroup
 	failures := make([]error, workerCount+3)
 	for i := range workerCount {
-		working.Go(func() {
-			for n := 0; load.Err() == nil && failures[i] == nil; n++ {
-				failures[i] = ws.live(load, fmt.Sprintf("worker%d.%d", i+1, n), i == 0 && n == 0)
-				ws.rest(load, 0, time.Second)
-			}
-		})
+		working.Go(func() { failures[i] = ws.runSlot(load, i) })
 	}
 	working.Go(func() { failures[workerCount] = ws.submit(load) })
 	if ws.Quota > 0 {
@@ -123,6 +118,15 @@ func (ws *Workers) Run(load context.Context) error {
 	working.Wait()
 	ws.people.Wait()
 	return errors.Join(failures...)
+}
+
+// runSlot runs one worker after another until the load ends.
+func (ws *Workers) runSlot(load context.Context, slot int) (err error) {
+	for n := 0; load.Err() == nil && err == nil; n++ {
+		err = ws.live(load, fmt.Sprintf("worker%d.%d", slot+1, n), slot == 0 && n == 0)
+		ws.rest(load, 0, time.Second)
+	}
+	return err
 }
 
 // live is the life of one worker, which is over early if the load ends. If paused is set, the

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os/exec"
 	"slices"
+	"sync"
 	"syscall"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -22,14 +23,14 @@ type workerProcess struct {
 	command *exec.Cmd
 	life    history.Life
 	stderr  bytes.Buffer
-	// holds are by fencing token. told is closed when no more messages come.
+	// told is closed when no more messages come.
 	attempts     map[handlerCall]history.Attempt
 	treeAttempts map[handlerCall]history.TreeAttempt
-	holds        map[uint64]history.Hold
+	holds        map[leaseHandle]history.Hold
 	told         chan struct{}
 	calls        map[providerCall]history.ProviderCall
 	denials      []history.Denial
-	// holding is closed when it has got its first hold.
+	// holding is closed when it has got the first lease that it keeps until expiry.
 	holding chan struct{}
 	garbled error
 }
@@ -38,6 +39,12 @@ type workerProcess struct {
 type handlerCall struct {
 	token uint64
 	pass  int
+}
+
+// leaseHandle identifies a history.Hold.
+type leaseHandle struct {
+	token   uint64
+	beganNs int64
 }
 
 // providerCall identifies a history.ProviderCall.
@@ -57,7 +64,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	}
 	p := &workerProcess{
 		Workers: ws, attempts: make(map[handlerCall]history.Attempt), treeAttempts: make(map[handlerCall]history.TreeAttempt),
-		holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{}),
+		holds: make(map[leaseHandle]history.Hold), told: make(chan struct{}), holding: make(chan struct{}),
 		calls: make(map[providerCall]history.ProviderCall),
 	}
 	p.command = exec.Command(ws.program[0], ws.program[1:]...)
@@ -79,6 +86,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 
 // listen reads the messages of the program.
 func (p *workerProcess) listen(out io.Reader) error {
+	noteHolding := sync.OnceFunc(func() { close(p.holding) })
 	for decoder := json.NewDecoder(out); ; {
 		var m worker.Message
 		if err := decoder.Decode(&m); err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -87,10 +95,10 @@ func (p *workerProcess) listen(out io.Reader) error {
 			return err
 		}
 		if m.Hold != nil {
-			if len(p.holds) == 0 {
-				close(p.holding)
+			if m.Hold.Use == "" {
+				noteHolding()
 			}
-			p.holds[m.Hold.Token] = *m.Hold
+			p.holds[leaseHandle{m.Hold.Token, m.Hold.BeganNs}] = *m.Hold
 			continue
 		}
 		if a := m.TreeAttempt; a != nil {

@@ -38,6 +38,8 @@ type Workload struct {
 	Workflows bool
 	// Failures selects [Failures] instead of that package.
 	Failures bool
+	// Locks selects [Locks] instead of that package.
+	Locks bool
 	// Lanes is the number of concurrent calls per client session, if more than one.
 	Lanes int
 	// Flags are node flags. They override those of the nemeses.
@@ -76,12 +78,16 @@ func All() []Workload {
 			Name: "failures", Help: "jobs with failure handlers that fail in every way, and are pruned, expired, continued and retried",
 			SDKs: true, Failures: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
 		},
+		{
+			Name: "locks", Help: "a counter under client.Lock, and lease handles that share a lease, follow a failed release or expire; the holders are killed and paused too",
+			SDKs: true, Locks: true,
+		},
 		{Name: "grants", Help: "grant, revoke, transfer and list handles, one or two at a time, and delete session scopes", turn: (*actor).grantTurn},
 		{Name: "waits", Help: "set and clear waits, and record first starts, external references and abandon requests, with and without a lease", turn: (*actor).waitTurn},
 		{Name: "prune", Help: "prune and re-register processes while other clients lease them and append to them", turn: (*actor).lifeTurn},
 		{Name: "batches", Help: "atomic batches: on shared logs, rejected midway, and from registration to completion", turn: (*actor).batchTurn},
 		{Name: "watch", Help: "open, drop and resume event and change streams while processes are written, pruned and re-registered", turn: (*actor).streamTurn, Watchers: 2},
-		{Name: "mixed", Help: "all of the above except jobs, sdk, bank, conversations, workflows and failures, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
+		{Name: "mixed", Help: "all of the above except jobs, sdk, bank, conversations, workflows, failures and locks, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
 		{
 			Name: "heavy", Help: "24 MiB of large events that fill log segments, a snapshot every second or two, and concurrent writes per client",
 			turn: (*actor).heavyTurn, Lanes: 4, Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "1s"},

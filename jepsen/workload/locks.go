@@ -1,0 +1,49 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/worker"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Locks is the locks workload: [Workers] that use lease handles instead of running jobs.
+type Locks struct {
+	workers  *Workers
+	running  sync.WaitGroup
+	failures [workerCount]error
+}
+
+// NewLocks registers the counter. program and options are as for [NewWorkers].
+func NewLocks(ctx context.Context, recorder *history.Recorder, c *client.Client, program []string, options worker.Options) (*Locks, error) {
+	counter := registration(worker.Counter, "", registry.FencingRequired)
+	counter.EventTypes[0].Name = worker.Increment
+	if _, err := c.RegisterProcess(ctx, counter); err != nil {
+		return nil, err
+	}
+	options.Locks = true
+	return &Locks{workers: NewWorkers(recorder, c, c, c, program, options)}, nil
+}
+
+// Start runs workers until load is done.
+func (l *Locks) Start(load context.Context) {
+	for i := range workerCount {
+		l.running.Go(func() { l.failures[i] = l.workers.runSlot(load, i) })
+	}
+}
+
+// Finish waits for the workers to exit.
+func (l *Locks) Finish(context.Context) error {
+	l.running.Wait()
+	return nil
+}
+
+// Close waits for the workers to exit, and returns the errors of starting and stopping them.
+func (l *Locks) Close() error {
+	l.running.Wait()
+	return errors.Join(l.failures[:]...)
+}
