@@ -237,9 +237,25 @@ func (a *app) trackRunning(cmd *cobra.Command) {
 		if err := cmdline.ReadLate(cmd.Flags()); err != nil {
 			return err
 		}
+		a.warnOfPadding(cmd, args)
 		return run(cmd, args)
 	}
 	for _, child := range cmd.Commands() {
 		a.trackRunning(child)
+	}
+}
+
+// warnOfPadding checks the kinds and keys on the command line. Comma-separated lists need no check,
+// because their items are trimmed.
+func (a *app) warnOfPadding(cmd *cobra.Command, args []string) {
+	if use := strings.Fields(cmd.Use); len(args) > 0 && len(use) > 1 && (use[1] == "KIND" || use[1] == "KEY") {
+		a.term.WarnOfPadding(strings.ToLower(use[1]), args[0])
+	}
+	for _, name := range []string{"kind", "on-failure", "key", "unique", "unique-until-started", "debounce", "serial"} {
+		if values, err := cmd.Flags().GetStringArray(name); err == nil {
+			a.term.WarnOfPadding("--"+name, values...)
+		} else if flag := cmd.Flags().Lookup(name); flag != nil {
+			a.term.WarnOfPadding("--"+name, flag.Value.String())
+		}
 	}
 }

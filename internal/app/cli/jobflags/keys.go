@@ -1,6 +1,7 @@
 package jobflags
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,4 +43,10 @@ func BindKeys(cmd *cobra.Command, n cmdline.Subject) func(*registry.ProcessRegis
 		}
 		return nil
 	}
+}
+
+// KindsAndKeys returns the kinds and keys of a registration, with "" for those that it lacks.
+func KindsAndKeys(r *registry.ProcessRegistration) []string {
+	unique, debounce, serial := cmp.Or(r.Unique, &registry.UniqueKey{}), cmp.Or(r.Debounce, &registry.DebounceKey{}), cmp.Or(r.Serial, &registry.SerialKey{})
+	return append([]string{cmp.Or(r.Identity.Kind, r.Input.Engine), r.OnFailure, unique.Key, debounce.Key, serial.Key}, r.LimitKeys...)
 }

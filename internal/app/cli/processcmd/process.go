@@ -92,6 +92,7 @@ JSON values can also be read from a file with @file, and one of them from stdin 
 		return setKeys(&registration)
 	}
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+		g.term.WarnOfPadding("kind in --input", registration.Input.Engine)
 		record, err := s.RegisterProcess(ctx, registration)
 		return g.printer.Registered(registration.ID, record, sayWhatDiffers(ctx, s, registration, err))
 	})

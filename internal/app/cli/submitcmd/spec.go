@@ -123,6 +123,8 @@ func (g *group) readJobs(ctx context.Context, file string, defaults *jobSpec) ([
 			located.Message = fmt.Sprintf("%s:%d: %s", sourceName(file), spec.line, located.Message)
 			return nil, &cmdline.UsageError{Err: &located}
 		}
+		job, _ := spec.registration() // prepare has reported any error
+		g.term.WarnOfPadding(fmt.Sprintf("%s:%d", sourceName(file), spec.line), jobflags.KindsAndKeys(&job)...)
 		specs, byID[*spec.ID] = append(specs, &spec), &spec
 	}
 	return specs, nil
