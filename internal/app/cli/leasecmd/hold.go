@@ -160,9 +160,7 @@ func (g *group) acquire(ctx context.Context, s remote.Server, processID string, 
 	// There is no command to forward signals to, so SIGHUP, for example, ends the wait.
 	signal.Stop(signals)
 	defer supervisor.NotifySignals(signals)
-	if g.term.Format != ui.FormatJSON {
-		fmt.Fprintf(g.term.Stderr, "waiting for the lease, which %q holds\n", busy.Holder.Owner.OwnerID)
-	}
+	g.term.Notice("waiting for the lease, which %q holds", busy.Holder.Owner.OwnerID)
 	err = locks.Wait(ctx, s, processID, flags.owner.SameIncarnation, func() (err error) {
 		lease, err = claim()
 		if errors.As(err, &busy) {
