@@ -57,7 +57,7 @@ type Lease struct {
 	releaseLock chan struct{}
 	// released is set when there is nothing left to release.
 	released bool
-	// unsettled is the last release with an unknown outcome.
+	// unsettled is the last release that the cluster has neither confirmed nor rejected.
 	unsettled *releaseCall
 }
 
@@ -75,8 +75,9 @@ type Lease struct {
 // again. Goroutines or applications that share an identity therefore do not exclude each other: use
 // [Lock] for that. Claim logs a warning if this program already has a live handle of the lease.
 //
-// If this program is releasing that lease, Claim waits. If a release had an unknown outcome, Claim
-// first repeats it, and fails if that fails. The new handle then has new tokens.
+// If this program is releasing that lease, Claim waits. If a release had an unknown outcome or did
+// not reach a leader, Claim first repeats it, and fails if that fails. The new handle then has new
+// tokens.
 //
 // Errors: [*BusyError], [registry.ErrInvalidArgument] for ttl or an option, [registry.ErrNotFound],
 // [registry.ErrTerminal], [registry.ErrOutcomeUnknown], and [ErrLeaseLost] if the response arrived

@@ -96,24 +96,17 @@ func (l *Lease) tryRelease(ctx context.Context, call releaseCall) error {
 	}
 	return l.unlessReleased(ctx, func() error {
 		l.endOtherHandles()
-		err := l.sendRelease(ctx, l.registry, call)
-		if err != nil && !registry.IsDefinite(err) {
-			l.remember(call)
-		}
-		return err
+		return l.sendRelease(ctx, l.registry, call)
 	})
 }
 
-// settleRelease waits for a release in flight, and repeats one with an unknown outcome through r.
+// settleRelease waits for a release in flight, and repeats an unsettled one through r.
 func (l *Lease) settleRelease(ctx context.Context, r registry.Registry) error {
 	return l.unlessReleased(ctx, func() error {
 		if l.unsettled == nil {
 			return nil
 		}
 		if err := l.sendRelease(withoutRequestID(ctx), r, *l.unsettled); err != nil {
-			if !registry.IsDefinite(err) || retry.Transient(err) {
-				l.remember(*l.unsettled)
-			}
 			return fmt.Errorf("repeat the earlier release of process `%s`: %w", l.key.processID, err)
 		}
 		return nil
@@ -155,6 +148,10 @@ func (l *Lease) endOtherHandles() {
 func (l *Lease) sendRelease(ctx context.Context, r registry.Registry, call releaseCall) error {
 	err := call(ctx, r, registry.ProcessLeaseCompletion{ProcessID: l.lease.ProcessID, LeaseToken: l.lease.LeaseToken})
 	l.released = err == nil
+	// A call that was never sent counts too, because the caller may repeat it after a new claim.
+	if err != nil && (!registry.IsDefinite(err) || retry.Transient(err) && !retry.StateFull(err)) {
+		l.remember(call)
+	}
 	return err
 }
 

@@ -232,6 +232,22 @@ func TestClaim_AroundARelease(t *testing.T) {
 			s.mustSupersede(next.claim(), old)
 		})
 	}
+	withSharedOwner(t, "repeats a release that was never sent", func(t *testing.T, s *sharedOwner) {
+		old := s.claim()
+		s.beforeRelease = func() error { return failure(registry.CodeNoLeader) }
+		mustBe(t, old.Release(t.Context()), registry.CodeNoLeader)
+		s.beforeRelease = noFault
+		current := s.claim()
+		mustSucceed(t, old.Release(t.Context()))
+		s.mustSupersede(current, old)
+	})
+	withSharedOwner(t, "does not repeat a rejected parking", func(t *testing.T, s *sharedOwner) {
+		old := s.claim()
+		mustBe(t, old.Park(t.Context(), registry.Parking{ProcessID: "missing"}), registry.CodeNotFound)
+		if *s.claim().Fence() != *old.Fence() {
+			t.Error("the claim got new tokens")
+		}
+	})
 	withSharedOwner(t, "distrusts a grant that was released before its response", func(t *testing.T, s *sharedOwner) {
 		old := s.claim()
 		s.afterClaim = func() error { return old.Release(t.Context()) }

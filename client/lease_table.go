@@ -25,7 +25,7 @@ const (
 	unlisted  handleState = iota
 	claiming              // the handle has no lease yet
 	holding               // the handle may be trusted
-	releasing             // a release is in flight, or its outcome is unknown
+	releasing             // a release is in flight or unsettled
 )
 
 // tableEntry is the part of a handle that the table's mutex guards.
