@@ -3,22 +3,24 @@ package valuecheck
 import (
 	"bytes"
 	"cmp"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
+
+// replacement is the JSON of an invalid byte: U+FFFD, which Go 1.26 escapes and Go 1.27 does not.
+var replacement, _ = json.Marshal("\xff")
 
 // BadTextIn is badText for a value that has been encoded as text, which usually rules it out.
 func BadTextIn(value any, text registry.JSON, at string) string {
 	switch {
 	case !utf8.Valid(text):
 		return at
-	case bytes.Contains(text, []byte(`\ufffd`)), bytes.Contains(text, []byte("\ufffd")):
-		// encoding/json replaces an invalid byte with U+FFFD, which Go 1.26 escapes and Go 1.27 does not.
+	case bytes.Contains(text, bytes.Trim(replacement, `"`)):
 		return badText(reflect.ValueOf(value), at)
 	}
 	return ""
@@ -27,7 +29,7 @@ func BadTextIn(value any, text registry.JSON, at string) string {
 // badText returns the path of a string in v that is not valid UTF-8, or "" if there is none. It
 // does not inspect types with their own JSON or text marshaler.
 func badText(v reflect.Value, at string) (found string) {
-	if !v.IsValid() || v.Type().Implements(reflect.TypeFor[json.Marshaler]()) || v.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+	if !v.IsValid() || slices.ContainsFunc(marshalers, v.Type().Implements) || v.CanAddr() && marshalsItself(v.Type()) {
 		return ""
 	}
 	switch v.Kind() {
