@@ -208,7 +208,7 @@ func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 			j.await("it waits for the signal", func(r *registry.ProcessRecord) bool { return r.Runs.Parked != nil && r.Runs.Parked.EventTypes != nil })
 			j.signal("end", true)
 			if record := j.completes("[[" + strings.Join(want, ",") + "], true]"); record.Runs.Attempts > 3 || record.Descendants.Completed != 120 {
-				t.Errorf("it has the runs %+v and the children %+v", record.Runs, record.Descendants)
+				t.Errorf("%s has the runs %+v and the children %+v", j.id, record.Runs, record.Descendants)
 			}
 		},
 		"a failed child fails its parent, which cancels the others": func(t *testing.T, submit submitter) {

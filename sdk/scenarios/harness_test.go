@@ -184,7 +184,7 @@ func (p *worker) logOnFailure(t *testing.T, language string) {
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {
-			t.Logf("the %s worker wrote:\n%.6000s", language, &p.output)
+			t.Logf("the %s worker wrote:\n%s", language, &p.output)
 		}
 	})
 }
