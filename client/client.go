@@ -122,8 +122,8 @@ func WithCluster(id string) Option {
 }
 
 // WithLogger sets the client's logger, which receives retries at debug level. By default the client
-// logs only the warnings described at [Dial] and [Client.Claim], to [slog.Default]. A nil logger
-// disables all logging.
+// logs only the warnings described at [Dial], [Client.Claim] and [Lock], to [slog.Default]. A nil
+// logger disables all logging.
 func WithLogger(logger *slog.Logger) Option {
 	return func(o *options) { o.logger, o.ownLogger = cmp.Or(logger, slog.New(slog.DiscardHandler)), true }
 }
@@ -197,12 +197,14 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		targets.close()
 		return nil, err
 	}
+	c := &Client{options: o, targets: targets}
 	if fallsBack {
-		devWarning.Do(o.warnOfDev)
+		devWarning.Do(func() {
+			warningLogger(c).Warn("HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev`", "addrs", devAddrs)
+		})
 	}
 	o.logEnvironment()
 	targets.cluster = o.cluster
-	c := &Client{options: o, targets: targets}
 	c.ends.send, c.ends.limit = c.sendEnds, registry.MaxEnds
 	c.appends.send, c.appends.limit = c.sendAppends, registry.MaxAppends
 	c.registrations.send, c.registrations.limit = c.sendRegistrations, registry.MaxBatchOperations
@@ -221,15 +223,11 @@ var (
 	devWarning sync.Once
 )
 
-func (o *options) warnOfDev() {
-	o.warningLogger().Warn("HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev`", "addrs", devAddrs)
-}
-
 // warningLogger bypasses the silent default logger, because a user who has made a beginner's mistake
 // has probably not configured a logger either.
-func (o *options) warningLogger() *slog.Logger {
-	if o.ownLogger {
-		return o.logger
+func warningLogger(r registry.Registry) *slog.Logger {
+	if c, ok := r.(*Client); ok && c.options.ownLogger {
+		return c.options.logger
 	}
 	return slog.Default()
 }

@@ -99,11 +99,7 @@ func Claim(ctx context.Context, r registry.Registry, processID string, owner reg
 		return nil, err
 	}
 	if slices.ContainsFunc(handles.otherHolders(l), func(other *Lease) bool { return other.Err() == nil }) {
-		logger := slog.Default()
-		if c, ok := r.(*Client); ok {
-			logger = c.options.warningLogger()
-		}
-		logger.Warn("Claim re-entered a lease that this program already holds; use client.Lock for mutual exclusion", "process", processID, "owner", owner.OwnerID)
+		warningLogger(r).Warn("Claim re-entered a lease that this program already holds; use client.Lock for mutual exclusion", "process", processID, "owner", owner.OwnerID)
 	}
 	return l, nil
 }

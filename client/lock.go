@@ -17,7 +17,8 @@ import (
 //
 // Each call is a new incarnation, whose owner ID is the host name. So Lock also excludes the other
 // goroutines of this program, and is not reentrant. Waiters read the lease four to eight times a
-// second, keep waiting while the cluster is unreachable, and get the lock in no particular order.
+// second, and get the lock in no particular order: a holder that locks again at once usually wins.
+// While the cluster is unreachable, Lock logs a warning and keeps waiting.
 //
 // ttl and opts are as for [Client.Claim]. ctx is also the parent of [Lease.Context], so its deadline
 // limits the work as well as the wait. A lease that is granted after ctx is done is released, or
@@ -45,7 +46,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	}
 	var lease *Lease
 	maybeGranted := false
-	err = locks.Wait(waiting, r, name, mayTakeFrom, func() (err error) {
+	claim := func() (err error) {
 		lease, err = Claim(ctx, r, name, owner, ttl, opts...)
 		if errors.Is(err, registry.ErrNotFound) {
 			if err := locks.Register(ctx, r, name); err != nil {
@@ -58,6 +59,9 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		}
 		maybeGranted = maybeGranted || err == nil || !registry.IsDefinite(err)
 		return err
+	}
+	err = locks.Wait(waiting, r, name, mayTakeFrom, claim, func(err error) {
+		warningLogger(r).Warn("failed to acquire lock; will retry", "lock", name, "error", err)
 	})
 	switch {
 	case err == nil && ctx.Err() == nil:

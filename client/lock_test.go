@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,8 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
 func mustLock(t *testing.T, r registry.Registry, opts ...LeaseOption) *Lease {
@@ -111,6 +115,22 @@ func TestLock(t *testing.T) {
 		_, err = Lock(t.Context(), r, "nightly", ttl)
 		mustBe(t, err, registry.CodeTerminal)
 	})
+}
+
+func TestLock_WarnsOnceOfAnOutage(t *testing.T) {
+	var log strings.Builder
+	var reads atomic.Int32
+	n := newLeaseNode(t)
+	n.on(&pb.GetProcessLeaseRequest{}, func(context.Context, proto.Message) (proto.Message, registry.AnswerInfo, error) {
+		if reads.Add(1) <= 3 {
+			return nil, registry.AnswerInfo{}, failure(registry.CodeNoLeader)
+		}
+		return &pb.GetProcessLeaseResponse{}, registry.AnswerInfo{}, nil
+	})
+	mustLock(t, n.client(t, WithRetryTimeout(0), WithLogger(slog.New(slog.NewTextHandler(&log, nil)))))
+	if strings.Count(log.String(), "failed to acquire lock") != 1 {
+		t.Errorf("the log is %q", &log)
+	}
 }
 
 func TestLock_EndsWithItsClient(t *testing.T) {

@@ -38,7 +38,9 @@ var ErrHeld = errors.New("another owner holds it")
 // Wait calls claim whenever the lease is free or mayTakeFrom accepts its holder, until a claim
 // succeeds, an error is permanent or ctx is done. It polls with reads, because even a rejected claim
 // is a write, and the only watch that reports leases covers every process.
-func Wait(ctx context.Context, r registry.Leases, id string, mayTakeFrom func(registry.LeaseOwnerIdentity) bool, claim func() error) error {
+//
+// A wrong address or certificate looks like an outage, so warn gets the first error of each outage.
+func Wait(ctx context.Context, r registry.Leases, id string, mayTakeFrom func(registry.LeaseOwnerIdentity) bool, claim func() error, warn func(error)) error {
 	// The cluster may disagree with mayTakeFrom, for example if the holder has other credentials.
 	var deniedToken uint64
 	try := func() error {
@@ -56,13 +58,21 @@ func Wait(ctx context.Context, r registry.Leases, id string, mayTakeFrom func(re
 		}
 		return fmt.Errorf("%w: %q", ErrHeld, held.Owner.OwnerID)
 	}
+	reason := ErrHeld
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
 		err := try()
 		if err == nil || ctx.Err() == nil && !isTemporary(err) {
 			return err
 		}
+		if ctx.Err() == nil && errors.Is(reason, ErrHeld) && !errors.Is(err, ErrHeld) {
+			warn(err)
+		}
+		// The error of an interrupted call says less than the previous one.
+		if ctx.Err() == nil || pause == firstPause {
+			reason = err
+		}
 		if !retry.Sleep(ctx, pause-rand.N(pause/2)) {
-			return fmt.Errorf("stopped waiting for lock `%s`: %w (%v)", id, ctx.Err(), err)
+			return fmt.Errorf("stopped waiting for lock `%s`: %w (%v)", id, ctx.Err(), reason)
 		}
 	}
 }

@@ -37,9 +37,9 @@ and releases it afterwards. The exit code is the command's own, or 128 plus the 
 of the signal that killed it. It is 3 if another owner holds the lease (the command is
 not run), and 4 if the lease was lost (the command is terminated).
 
-With --wait, if another owner holds the lease, it waits until it gets the lease or is
-interrupted, also across failovers. Waiters get the lease in no particular order.
---timeout limits each call, not the wait.
+With --wait, if another owner holds the lease, it waits until it gets the lease, also
+across failovers and in no particular order. It exits with 1 if it is interrupted, or
+if the cluster is unreachable at the start. --timeout limits each call, not the wait.
 
 The process must be registered. With --register a missing one is created: it serves
 only as the name of the lock, and is never dispatched to a worker.
@@ -110,11 +110,6 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 	supervisor.NotifySignals(signals)
 	defer signal.Stop(signals)
 
-	if flags.register {
-		if err := locks.Register(ctx, s, processID); err != nil {
-			return err
-		}
-	}
 	lease, err := g.acquire(ctx, s, processID, flags, signals)
 	var busy *client.BusyError
 	if errors.As(err, &busy) {
@@ -153,6 +148,12 @@ func (g *group) acquire(ctx context.Context, s remote.Server, processID string, 
 		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
 	}
 	lease, err := claim()
+	if flags.register && errors.Is(err, registry.ErrNotFound) {
+		if err := locks.Register(ctx, s, processID); err != nil {
+			return nil, err
+		}
+		lease, err = claim()
+	}
 	busy, isBusy := errors.AsType[*client.BusyError](err)
 	if !isBusy || !flags.wait {
 		return lease, err
@@ -161,12 +162,15 @@ func (g *group) acquire(ctx context.Context, s remote.Server, processID string, 
 	signal.Stop(signals)
 	defer supervisor.NotifySignals(signals)
 	g.term.Notice("waiting for the lease, which %q holds", busy.Holder.Owner.OwnerID)
-	err = locks.Wait(ctx, s, processID, flags.owner.SameIncarnation, func() (err error) {
+	claimAgain := func() (err error) {
 		lease, err = claim()
 		if errors.As(err, &busy) {
 			return locks.ErrHeld
 		}
 		return err
+	}
+	err = locks.Wait(ctx, s, processID, flags.owner.SameIncarnation, claimAgain, func(err error) {
+		g.term.Notice("still waiting for the lease: %v", err)
 	})
 	return lease, err
 }
