@@ -59,7 +59,9 @@ function record(test: string, verdict: string): void {
 /** Most tests start a worker's thread, and dozens of those at once starve the event loop that the tests share. */
 function withBoundedConcurrency(options: unknown): unknown {
   const given = options as { concurrency?: unknown } | undefined;
-  return given?.concurrency === true ? { ...given, concurrency: 4 } : options;
+  // These tests race timers that are 100 ms apart, which is less than one worker needs to start.
+  const concurrency = file.endsWith("/timeouts.test.ts") ? 1 : 4;
+  return given?.concurrency === true ? { ...given, concurrency } : options;
 }
 
 function selectTests(): void {
