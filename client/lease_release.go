@@ -120,7 +120,7 @@ func (l *Lease) unlessReleased(ctx context.Context, f func() error) error {
 	case l.releaseLock <- struct{}{}:
 		defer func() { <-l.releaseLock }()
 	case <-ctx.Done():
-		return withCause(ctx, registry.Errorf(registry.CodeNoLeader, registry.Fields{ProcessID: l.key.processID},
+		return withCause(ctx, registry.Errorf(registry.CodeNoLeader, registry.Fields{},
 			"stopped waiting for the release of process `%s`: %v", l.key.processID, ctx.Err()), false)
 	}
 	if l.released {
