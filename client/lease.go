@@ -57,8 +57,10 @@ type Lease struct {
 	releaseLock chan struct{}
 	// released is set when there is nothing left to release.
 	released bool
-	// unsettled is the last release that the cluster has neither confirmed nor rejected.
+	// unsettled is the first release that the cluster has neither confirmed nor rejected.
 	unsettled *releaseCall
+	// forgotten means that it was dropped after a TTL, which a lease can outlast during an outage.
+	forgotten bool
 }
 
 // Claim acquires the lease of a process for owner, and returns a [Lease] that keeps it renewed. ttl
@@ -76,8 +78,8 @@ type Lease struct {
 // [Lock] for that. Claim logs a warning if this program already has a live handle of the lease.
 //
 // If this program is releasing that lease, Claim waits. If a release had an unknown outcome or did
-// not reach a leader, Claim first repeats it, and fails if that fails. The new handle then has new
-// tokens.
+// not reach a leader, a Claim within one TTL first repeats it, and fails if that fails. The new
+// handle then has new tokens.
 //
 // Errors: [*BusyError], [registry.ErrInvalidArgument] for ttl or an option, [registry.ErrNotFound],
 // [registry.ErrTerminal], [registry.ErrOutcomeUnknown], and [ErrLeaseLost] if the response arrived

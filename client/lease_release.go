@@ -95,6 +95,10 @@ func (l *Lease) tryRelease(ctx context.Context, call releaseCall) error {
 		}
 	}
 	return l.unlessReleased(ctx, func() error {
+		// The first try ended all other handles, so these belong to later claims.
+		if l.forgotten && len(handles.otherHolders(l)) > 0 {
+			return nil
+		}
 		l.endOtherHandles()
 		return l.sendRelease(ctx, l.registry, call)
 	})
@@ -155,13 +159,16 @@ func (l *Lease) sendRelease(ctx context.Context, r registry.Registry, call relea
 	return err
 }
 
-// remember retains a release for one TTL, by when its lease has expired. It needs releaseLock.
+// remember retains a release for one TTL. It needs releaseLock.
 func (l *Lease) remember(call releaseCall) {
+	if l.unsettled != nil {
+		call = *l.unsettled // a deferred Release must not replace a parking
+	}
 	l.unsettled = &call
 	time.AfterFunc(l.ttl, func() {
 		_ = l.unlessReleased(context.Background(), func() error {
 			if l.unsettled == &call {
-				l.unsettled = nil
+				l.unsettled, l.forgotten = nil, true
 			}
 			return nil
 		})

@@ -202,6 +202,7 @@ func TestClaim_AroundARelease(t *testing.T) {
 			old, next := s.claim(), through(s)
 			s.beforeRelease, next.beforeRelease = lostMessage, lostMessage
 			mustBe(t, old.Park(t.Context(), untilSignal), registry.CodeOutcomeUnknown)
+			mustBe(t, old.Release(t.Context()), registry.CodeOutcomeUnknown)
 			_, err := Claim(t.Context(), next, "p", s.owner, ttl)
 			mustBe(t, err, registry.CodeOutcomeUnknown)
 			_, err = Keep(t.Context(), next, old.Lease(), s.LeaseClock(), ttl)
@@ -252,6 +253,20 @@ func TestClaim_AroundARelease(t *testing.T) {
 		old := s.claim()
 		s.afterClaim = func() error { return old.Release(t.Context()) }
 		s.mustSupersede(s.claim(), old)
+	})
+	withSharedOwner(t, "survives the repeat of a release from before a long outage", func(t *testing.T, s *sharedOwner) {
+		old := s.claim()
+		s.beforeRelease = lostMessage
+		mustBe(t, old.Release(t.Context()), registry.CodeOutcomeUnknown)
+		time.Sleep(2 * ttl) // without calls, lease time hardly advances
+		s.beforeRelease = noFault
+		current := s.claim()
+		mustSucceed(t, old.Release(t.Context()))
+		status, err := s.CheckFence(t.Context(), "p", old.Fence().FencingToken)
+		mustSucceed(t, errors.Join(err, current.Err()))
+		if !status.Live {
+			t.Errorf("the fence is %+v", status)
+		}
 	})
 	withSharedOwner(t, "forgets the release of an expired lease", func(t *testing.T, s *sharedOwner) {
 		old := s.claim()

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -148,7 +149,8 @@ func (g *group) acquire(ctx context.Context, s remote.Server, processID string, 
 		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
 	}
 	lease, err := claim()
-	if flags.register && errors.Is(err, registry.ErrNotFound) {
+	// If both calls are rejected, as for an invalid ID, scripts expect the error of the registration.
+	if flags.register && (errors.Is(err, registry.ErrNotFound) || retry.Permanent(err)) {
 		if err := locks.Register(ctx, s, processID); err != nil {
 			return nil, err
 		}
