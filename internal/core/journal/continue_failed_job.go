@@ -112,7 +112,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		p.events = append(p.events, plannedEvent{ProcessEvent: event, Entry: e})
 	}
 	if job.Runs.Workflow != "" && !how.Restart {
-		newWorkflowPlan(p).discard(causesOf(job.Status.AwaitOutput).Verdict, how.From, children)
+		newWorkflowPlan(p, LastContinue(job).KeptEvents).discard(causesOf(job.Status.AwaitOutput).Verdict, how.From, children)
 		p.resetUnfinished(nowMs)
 		p.sortSpawned()
 		return p

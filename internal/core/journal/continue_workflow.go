@@ -71,10 +71,12 @@ type workflowPlan struct {
 	*Plan
 	inputs  []plannedInput
 	journal *Journal
+	// inherited is the sequence of the last event that the previous continue has kept.
+	inherited uint64
 }
 
-func newWorkflowPlan(plan *Plan) workflowPlan {
-	p := workflowPlan{Plan: plan, journal: New()}
+func newWorkflowPlan(plan *Plan, inherited uint64) workflowPlan {
+	p := workflowPlan{Plan: plan, journal: New(), inherited: inherited}
 	outcomes := make(map[Path]*plannedEvent)
 	for i := range p.events {
 		e := p.events[i].Entry
@@ -169,13 +171,17 @@ func (p workflowPlan) discardFrom(name string, resumesChild bool) {
 	}
 	p.NewKeys = true
 	first := p.endOf(name)
-	if first < 0 { // the call is still open, so the cut is where it began
-		first = slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
+	pending := p.pendingOutcomes()
+	// A call with a pending outcome is not open, and no input has followed its end.
+	if first < 0 && !slices.ContainsFunc(pending, func(event *plannedEvent) bool { return event.Entry.within(name) }) {
+		first = p.inputAfter(start)
 	}
 	if first >= 0 {
 		p.cut(first, func(e *Entry) bool { return e.Submitted }) // its sender cannot repeat it
 	}
-	p.discardPending()
+	for _, event := range pending {
+		event.discarded = true
+	}
 	if !resumesChild {
 		p.discardCalls(name)
 	}
@@ -197,18 +203,35 @@ func (p workflowPlan) endOf(name string) int {
 	return -1
 }
 
-// discardPending discards the outcomes of steps that have never been inputs. They may be left from
-// turns that an earlier continue has cut off.
-func (p workflowPlan) discardPending() {
+// inputAfter returns the index of the first input that is known to follow the start of an open call, or -1.
+func (p workflowPlan) inputAfter(start int) int {
+	first := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
+	if first < 0 {
+		return -1
+	}
+	// An entry that has survived a cut, such as a spawn, is stored before the inputs that lead to its call.
+	event, write := p.events[start], p.events[p.inputs[first].write]
+	if reusable(event.Entry) && event.Sequence <= p.inherited && write.Sequence > p.inherited {
+		return -1
+	}
+	return first
+}
+
+// pendingOutcomes returns the outcomes of steps that are no inputs. They may be left from turns that an
+// earlier continue has cut off.
+func (p workflowPlan) pendingOutcomes() (pending []*plannedEvent) {
 	listed := make(map[*plannedEvent]bool)
 	for _, input := range p.inputs {
 		listed[input.outcome] = true
 	}
-	p.discardIf(func(event *plannedEvent) bool {
-		e := event.Entry
+	for i := range p.events {
+		event, e := &p.events[i], p.events[i].Entry
 		sendsQuestion := p.journal.Round(e.Path.Parent(), 1) != nil
-		return !listed[event] && (e.Kind == KindFailure || e.Kind == KindResult && !e.HasDefaults() && !sendsQuestion)
-	})
+		if !listed[event] && (e.Kind == KindFailure || e.Kind == KindResult && !e.HasDefaults() && !sendsQuestion) {
+			pending = append(pending, event)
+		}
+	}
+	return pending
 }
 
 // discardCalls discards the calls at or inside a name, with the signals and answers that they have

@@ -61,6 +61,10 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 		"later takes":                    {FromEnd, "!failure a; -turns a; -listen s; signal s; -received s; -turns s; question q; result q/send; closing; -answered q; -turns q"},
 		"nothing of earlier turns":       {"b", "result a; turns a; spawn c; question q; result q/send; result holdfast.defaults/work.x; result d; -result b; -result e; -turns d b e; -signal s"},
 		"pending results":                {"b", "-result x; -result y; result z; result a; turns a; -result b; -turns z b; -turns y"},
+		"a pending result alone":         {"r", "result b; -result r; result a; turns a; turns b"},
+		"a retried, pending result":      {"r", "-retry r; turns; result b; -result r; result a; turns a; turns b"},
+		"a pending result's scope":       {"s", "result b; version s/v; -result s/r; result a; turns a; turns b"},
+		"an open question":               {"q", "-question q; -result q/send; -turns; -result a; -turns a"},
 		"interruptions by their turns":   {"c", "result a; turns a; result b; -result c; -turns b c; interrupted x 1; -interrupted y 2"},
 		"the input that gave up":         {"b", "result a; turns a; -fired work.timeout/0.0; -turns work.timeout/0.0; -interrupted b 2"},
 		"from the second listing":        {"a", "turns a; result b; turns b; -continued work.continue/3; -result a; -turns work.continue/3 a"},
@@ -89,6 +93,25 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 				t.Errorf("NewKeys is %v", p.NewKeys)
 			}
 		})
+	}
+}
+
+func TestContinueWorkflow_FromInheritedSpawn(t *testing.T) {
+	entries := workflowEntries("spawn report; result pay; turns pay")
+	for name, c := range map[string]struct {
+		inherited uint64
+		kept      []uint64
+	}{
+		"without its write": {1, []uint64{2, 3}},
+		"with its write":    {3, nil},
+		"not inherited":     {0, nil},
+	} {
+		job := endedWorkflow("")
+		job.PastLives = []registry.PastLife{{KeptEvents: c.inherited}}
+		p := planOf(t, job, registry.Continuation{From: "report"}, entries...)
+		if got := keptSequences(p); !slices.Equal(got, c.kept) {
+			t.Errorf("%s: kept %v, want %v", name, got, c.kept)
+		}
 	}
 }
 

@@ -79,6 +79,25 @@ func TestRepair_OwnErrorAfterFallback(t *testing.T) {
 	})
 }
 
+func TestRepair_KeptResultWithAnotherInput(t *testing.T) {
+	inBubble(t, "advice_repeats_no_earlier_step", func(x *fixture) {
+		x.failAndRepair(func(ctx context.Context, f *flow) error {
+			first := f.step(ctx, "pay-1", down)
+			second := f.step(ctx, "pay-2", works)
+			report := f.step(ctx, "report", works, work.StepInput(first == nil))
+			return cmp.Or(first, second, report)
+		})
+		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "--force", "--from")
+		x.must(errOf(x.r.AppendEvent(x.Context(), x.id, registry.ForcedCancelRequest(x.id, nil), nil)))
+		x.fails("cancelled")
+		x.must(x.continueJob(registry.Continuation{From: "report"}))
+		x.completes("")
+		x.hasRun("pay-1 report")
+		x.hasNewKeys("report")
+	})
+}
+
 func TestRepair_Waits(t *testing.T) {
 	inBubble(t, "from_end_reuses_outcomes", func(x *fixture) {
 		x.start(finally(step("ship", down), sequence(step("audit", works), receive("note"), ask("ok"))))
