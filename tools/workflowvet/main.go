@@ -30,7 +30,7 @@ var (
 		regexp.MustCompile(`^context\.With(Timeout|Deadline)`):                        "use work.WithTimeout",
 		regexp.MustCompile(`^context\.AfterFunc|(sync\.Wait|errgroup\.)Group\).*Go$`): "use work.Go or work.Map",
 		regexp.MustCompile(`^(math|crypto)/rand(/v2)?\.([^N]|N$|Norm)`):               "get random numbers in a step",
-		regexp.MustCompile(`/uuid(/v\d)?\.New(String|Random|UUID|V[1467])?$`):         "create the ID in a step",
+		regexp.MustCompile(`(^|/)uuid(/v\d)?\.New(String|Random|UUID|V[1467])?$`):     "create the ID in a step",
 	}
 )
 
@@ -197,6 +197,9 @@ func (c *checker) problem(n ast.Node) string {
 			return "the order of a map for its items: pass slices.Sorted(maps.Keys(m))"
 		}
 	case *ast.RangeStmt:
+		if hasType[*types.Chan](c, n.X) {
+			return "a range over a channel: await futures"
+		}
 		if c.hasMapOrder(n.X) && slices.ContainsFunc(c.reachable(n.Body), c.isDurableCall) {
 			return "the order of a map for its calls: range over slices.Sorted(maps.Keys(m))"
 		}

@@ -2,12 +2,17 @@ package main
 
 import (
 	"fmt"
+	"go/ast"
+	"go/token"
+	"go/types"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"golang.org/x/tools/go/analysis"
 )
 
 // TestVet runs go vet on an application that uses the real package work. Exactly the lines with a
@@ -36,5 +41,19 @@ func TestVet(t *testing.T) {
 	}
 	if got := strings.Count(string(output), "workflow code uses"); got != wanted || t.Failed() {
 		t.Errorf("%d reports, want %d:\n%s", got, wanted, output)
+	}
+}
+
+// The application in testdata cannot import the standard library's uuid, which needs Go 1.27.
+func TestProblem_StandardUUID(t *testing.T) {
+	for name, want := range map[string]bool{"New": true, "NewV4": true, "NewV7": true, "Nil": false, "Parse": false} {
+		use := ast.NewIdent(name)
+		pkg := types.NewPackage("uuid", "uuid")
+		function := types.NewFunc(token.NoPos, pkg, name, new(types.Signature))
+		info := &types.Info{Uses: map[*ast.Ident]types.Object{use: function}}
+		c := &checker{Pass: &analysis.Pass{Pkg: pkg, TypesInfo: info}}
+		if problem := c.problem(use); strings.Contains(problem, "create the ID in a step") != want {
+			t.Errorf("uuid.%s has the problem %q", name, problem)
+		}
 	}
 }

@@ -43,6 +43,8 @@ func (s shop) wrong(ctx context.Context, run *work.Run, items map[string]int) (a
 	for range items { // want the order of a map
 		billing.Step(ctx, run, pause)
 	}
+	for range ctx.Done() { // want a range over a channel
+	}
 	<-ctx.Done() // want a channel receive
 
 	work.Map[string, int](ctx, run, "items", slices.Collect(maps.Keys(items)), 1, nil) // want the order of a map
