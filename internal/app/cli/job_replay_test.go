@@ -67,3 +67,29 @@ func TestJobHistory_TraceOnlyInJSON(t *testing.T) {
 	}
 	d.sees("job history p --output json", `"trace":["c first"]`, `"trace":["r first"]`)
 }
+
+func TestJobGet_CanceledWorkflowThatWasRejected(t *testing.T) {
+	d := newDesk(t)
+	d.job("p")
+	worker := registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1"}
+	claims, err := d.ClaimNext(t.Context(), registry.ClaimNextRequest{
+		Owner: worker, TTLMs: 60_000, Limit: 1, Start: true,
+		Kinds: []string{"order"}, Workflows: []registry.WorkflowHandler{{Kind: "order", Language: "go", Version: 1}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.must("job", "cancel", "p")
+	if output := d.sees("job get p"); strings.Contains(output, "cancellation waits") {
+		t.Errorf("the workflow can still clean up:\n%s", output)
+	}
+	retry := registry.Retry{Failure: &registry.RunFailure{Code: "not_deterministic"}, Uncounted: true}
+	if err := d.ReleaseForRetry(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: claims[0].Lease.LeaseToken}, retry); err != nil {
+		t.Fatal(err)
+	}
+	d.sees("job get p", "cancellation waits", "a fixed version", "job cancel --force p")
+	d.must("job", "cancel", "--force", "p")
+	if output := d.sees("job get p", "status cancelled"); strings.Contains(output, "cancellation waits") {
+		t.Errorf("the advice is out of date:\n%s", output)
+	}
+}

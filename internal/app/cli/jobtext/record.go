@@ -33,6 +33,7 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 		t.Row("id", r.ID)
 		status(t)
 		t.Fact("error", currentError(&r))
+		t.Fact("cancellation waits", p.whyCancellationWaits(&r))
 		t.Fact("what to do", p.replayAdvice(&r))
 		t.Row("kind", r.Identity.Kind)
 		if r.Identity.Label != nil {

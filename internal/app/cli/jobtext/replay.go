@@ -91,3 +91,12 @@ func (p Printer) replayAdvice(r *registry.ProcessRecord) string {
 	}
 	return ""
 }
+
+// whyCancellationWaits explains why a canceled workflow that cannot be replayed has not finished, or returns "".
+func (p Printer) whyCancellationWaits(r *registry.ProcessRecord) string {
+	if r.Runs.Workflow == "" || !CleaningUp(r) || !rules.ReplayFailure(rules.FailureCode(r)) {
+		return ""
+	}
+	return "until the cleanup timeout, because a fixed version of the workflow may have to clean up. " +
+		"Deploy the fix, or finish the job without its cleanup: " + p.Term.Program + " job cancel --force " + rules.ShellOperand(r.ID)
+}
