@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -63,6 +64,21 @@ func TestLock(t *testing.T) {
 		_, err := Lock(ctx, r, "nightly", ttl, WithReclaim())
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), holder) {
 			t.Errorf("the error is %v", err)
+		}
+	})
+	run("asks once for a lease that the cluster does not let it take", func(t *testing.T, r *faultyRegistry) {
+		mustLock(t, r)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*ttl)
+		defer cancel()
+		claims := 0
+		claim := func() error {
+			claims++
+			return locks.ErrHeld
+		}
+		anyHolder := func(registry.LeaseOwnerIdentity) bool { return true }
+		err := locks.Wait(ctx, r, "nightly", anyHolder, claim, func(err error) { t.Error(err) })
+		if !errors.Is(err, context.DeadlineExceeded) || claims != 1 {
+			t.Errorf("%d claims, and the error is %v", claims, err)
 		}
 	})
 	run("takes a lease when it expires", func(t *testing.T, r *faultyRegistry) {
