@@ -66,6 +66,8 @@ type plannedInput struct {
 	write int
 }
 
+func (i plannedInput) is(kind Kind) bool { return i.outcome != nil && i.outcome.Entry.Kind == kind }
+
 // workflowPlan is a plan with the inputs of its workflow. Turn N follows inputs[N-1].
 type workflowPlan struct {
 	*Plan
@@ -119,7 +121,7 @@ func (p workflowPlan) discard(v verdict, from string, children Children) {
 		if resumesChild {
 			p.AfterChild = v.Obstacle.String()
 		}
-		p.discardFrom(from, resumesChild)
+		p.discardFrom(from, v, resumesChild)
 	}
 	p.discardLastCalls()
 }
@@ -163,7 +165,7 @@ func (p workflowPlan) cut(first int, survives func(*Entry) bool) {
 }
 
 // discardFrom cuts the journal at a call or scope, and makes that start over.
-func (p workflowPlan) discardFrom(name string, resumesChild bool) {
+func (p workflowPlan) discardFrom(name string, v verdict, resumesChild bool) {
 	start := slices.IndexFunc(p.events, func(event plannedEvent) bool { return event.Entry.within(name) })
 	if start < 0 {
 		p.NoSuchStep = true
@@ -172,9 +174,17 @@ func (p workflowPlan) discardFrom(name string, resumesChild bool) {
 	p.NewKeys = true
 	first := p.endOf(name)
 	pending := p.pendingOutcomes()
-	// A call with a pending outcome is not open, and no input has followed its end.
-	if first < 0 && !slices.ContainsFunc(pending, func(event *plannedEvent) bool { return event.Entry.within(name) }) {
-		first = p.inputAfter(start)
+	named := slices.IndexFunc(pending, func(event *plannedEvent) bool { return event.Entry.within(name) })
+	switch {
+	case first >= 0:
+	case named >= 0: // the workflow has not seen the call's outcome, so no input depends on it
+		first = p.stoppingInput(v, start)
+		pending = pending[named:]
+	default: // the call is still open, so the cut is where it began
+		first = slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
+		if first >= 0 && p.survivedItsWrite(p.events[start], p.inputs[first]) {
+			first = p.stoppingInput(v, start)
+		}
 	}
 	if first >= 0 {
 		p.cut(first, func(e *Entry) bool { return e.Submitted }) // its sender cannot repeat it
@@ -203,18 +213,29 @@ func (p workflowPlan) endOf(name string) int {
 	return -1
 }
 
-// inputAfter returns the index of the first input that is known to follow the start of an open call, or -1.
-func (p workflowPlan) inputAfter(start int) int {
-	first := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
-	if first < 0 {
-		return -1
+// survivedItsWrite reports whether a continue has kept an entry, such as a spawn, but no input after it.
+// The entry may then be stored before the inputs that lead to its call.
+func (p workflowPlan) survivedItsWrite(event plannedEvent, next plannedInput) bool {
+	if !reusable(event.Entry) || event.Sequence > p.inherited {
+		return false
 	}
-	// An entry that has survived a cut, such as a spawn, is stored before the inputs that lead to its call.
-	event, write := p.events[start], p.events[p.inputs[first].write]
-	if reusable(event.Entry) && event.Sequence <= p.inherited && write.Sequence > p.inherited {
-		return -1
+	return p.events[next.write].Sequence > p.inherited || next.is(KindContinued)
+}
+
+// stoppingInput returns the index of the input after the event at start that would stop the workflow
+// again: its cancellation, or else the last timeout of its verdict. It returns -1 if there is none.
+func (p workflowPlan) stoppingInput(v verdict, start int) int {
+	timeout := -1
+	for i, input := range p.inputs {
+		switch {
+		case input.write < start:
+		case input.is(KindCanceled):
+			return i
+		case input.is(KindFired) && v.discards(input.outcome):
+			timeout = i
+		}
 	}
-	return first
+	return timeout
 }
 
 // pendingOutcomes returns the outcomes of steps that are no inputs. They may be left from turns that an

@@ -65,6 +65,9 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 		"a retried, pending result":      {"r", "-retry r; turns; result b; -result r; result a; turns a; turns b"},
 		"a pending result's scope":       {"s", "result b; version s/v; -result s/r; result a; turns a; turns b"},
 		"an open question":               {"q", "-question q; -result q/send; -turns; -result a; -turns a"},
+		"only later pending results":     {"r", "result earlier; -result r; -result later; result a; turns a"},
+		"pending, then canceled":         {"r", "-result r; result a; turns a; -canceled work.cancel/2; -turns work.cancel/2"},
+		"pending, then timed out":        {"r", "-result r; fired work.timeout/a; turns work.timeout/a; !fired work.timeout/b; -turns work.timeout/b"},
 		"interruptions by their turns":   {"c", "result a; turns a; result b; -result c; -turns b c; interrupted x 1; -interrupted y 2"},
 		"the input that gave up":         {"b", "result a; turns a; -fired work.timeout/0.0; -turns work.timeout/0.0; -interrupted b 2"},
 		"from the second listing":        {"a", "turns a; result b; turns b; -continued work.continue/3; -result a; -turns work.continue/3 a"},
@@ -97,15 +100,19 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 }
 
 func TestContinueWorkflow_FromInheritedSpawn(t *testing.T) {
-	entries := workflowEntries("spawn report; result pay; turns pay")
+	const payment = "result pay; turns pay"
 	for name, c := range map[string]struct {
+		later     string
 		inherited uint64
 		kept      []uint64
 	}{
-		"without its write": {1, []uint64{2, 3}},
-		"with its write":    {3, nil},
-		"not inherited":     {0, nil},
+		"without its write": {payment, 1, []uint64{2, 3}},
+		"then canceled":     {payment + "; canceled work.cancel/2; turns work.cancel/2", 1, []uint64{2, 3}},
+		"twice":             {"continued work.continue/1; turns work.continue/1; " + payment, 5, []uint64{2, 3, 4, 5}},
+		"with its write":    {payment, 3, nil},
+		"not inherited":     {payment, 0, nil},
 	} {
+		entries := workflowEntries("spawn report; " + c.later)
 		job := endedWorkflow("")
 		job.PastLives = []registry.PastLife{{KeptEvents: c.inherited}}
 		p := planOf(t, job, registry.Continuation{From: "report"}, entries...)

@@ -148,15 +148,28 @@ class Continuation:
                 ends.append(index)
             if write.sequence > named[0].sequence:
                 later.append(index)
-        self._cut(min(ends or later, default=None))
-        listed = {outcome for outcome, _ in journal.inputs}
-        for entry in set(journal.outcomes.values()) - listed:
-            is_result = entry.kind == "result" and not entry.path.endswith("/send")
-            if is_result or entry.kind == "failure":
-                self.discarded.add(entry)
+        pending = self._pending_outcomes()
+        named_at = next((index for index, entry in enumerate(pending) if entry in named), None)
+        if ends or named_at is None:
+            self._cut(min(ends or later, default=None))
+            self.discarded.update(pending)
+        else:
+            canceled = [entry for entry in journal.entries if entry.kind == "canceled"]
+            self._cut(self._first_input(canceled))
+            self.discarded.update(pending[named_at:])
         taken = [entry.fields["value"] for entry in named if entry.kind == "received"]
         self._discard(lambda entry: entry.kind == "signal" and entry.fields["value"] in taken)
         self.discarded.update(named)
+
+    def _pending_outcomes(self):
+        listed = {outcome for outcome, _ in self._journal.inputs}
+
+        def ends_step(entry):
+            is_result = entry.kind == "result" and not entry.path.endswith("/send")
+            return is_result or entry.kind == "failure"
+
+        unlisted = set(self._journal.outcomes.values()) - listed
+        return sorted(filter(ends_step, unlisted), key=lambda entry: entry.sequence)
 
     def _discard_last_calls(self):
         for entry in reversed(self.kept()):

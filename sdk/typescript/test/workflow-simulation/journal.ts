@@ -148,10 +148,17 @@ export class Continuation {
     const end = inputs.findIndex(({ outcome }, index) =>
       named.some((each) => each === outcome || each.turn === index + 1),
     );
-    this.#cut(end >= 0 ? end : inputs.findIndex(({ write }) => write.sequence > began));
     const listed = new Set(inputs.map(({ outcome }) => outcome));
     const endsStep = ({ kind, path }: Entry) => kind === "failure" || (kind === "result" && !path.endsWith("/send"));
-    this.#discard((entry) => endsStep(entry) && !listed.has(entry));
+    let pending = entries.filter((entry) => endsStep(entry) && !listed.has(entry));
+    const namedAt = pending.findIndex((entry) => named.includes(entry));
+    if (end < 0 && namedAt >= 0) {
+      this.#cut(inputs.findIndex(({ outcome }) => outcome?.kind === "canceled"));
+      pending = pending.slice(namedAt);
+    } else {
+      this.#cut(end >= 0 ? end : inputs.findIndex(({ write }) => write.sequence > began));
+    }
+    this.#discard((entry) => pending.includes(entry));
     const taken = named.filter(({ kind }) => kind === "received").map(({ fields }) => fields.value);
     this.#discard(({ kind, fields }) => kind === "signal" && taken.includes(fields.value));
     this.#discard((entry) => named.includes(entry));
