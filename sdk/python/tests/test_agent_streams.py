@@ -104,6 +104,7 @@ STREAMS = {
     "usage_in_every_delta": ([chunk("Hi", usage=USAGE)], RETRIED),
     "cut_off": ([chunk("Hi")], RETRIED),
     "error": ([chunk("Hi"), chunk(reason="error", usage=USAGE)], RETRIED),
+    "abort": ([chunk("Hi"), chunk(reason="abort"), DONE], RETRIED),
     "responses_cut_off": ([CREATED, {**DELTA, "output_index": 0, "logprobs": []}], RETRIED),
 }
 
@@ -116,6 +117,7 @@ def test_only_a_broken_stream_is_retried(outcome, converse, events, expected):
 
 BROKEN = {
     "error": completion("partial", "error"),
+    "overloaded": completion("partial", "insufficient_system_resource"),
     "no_choices": {**completion(""), "choices": []},
     "only_an_error": {"error": {"code": 502, "message": "upstream"}},
 }
@@ -125,6 +127,17 @@ BROKEN = {
 @pytest.mark.parametrize("body", BROKEN.values(), ids=BROKEN)
 def test_a_broken_plain_response_is_retried(outcome, converse, body):
     assert outcome(converse, body, completion("Hi \ud83d"), version=None) == ("Hi \ufffd", 2)
+
+
+@pytest.mark.parametrize("converse", [with_openai_agents, with_pydantic_ai])
+def test_only_an_unknown_finish_reason_gets_a_warning(outcome, cluster, app, kind, converse):
+    async def thrice(*args):
+        return [await converse(*args) for _ in range(3)]
+
+    bodies = [completion("Hi", reason) for reason in ("length", "eos", "tired")]
+    assert outcome(thrice, *bodies) == (["Hi"] * 3, 3)
+    (warning,) = warnings_of(cluster, app.sync.get(kind))
+    assert "unknown finish reason 'tired'" in warning
 
 
 def test_a_fallback_takes_over_at_once_after_an_empty_response(outcome):

@@ -53,7 +53,7 @@ class Provider(http.server.BaseHTTPRequestHandler):
             call = {"index": index, "id": item, "type": "function", "function": function}
             deltas.append({"tool_calls": [call]})
         fields = {"id": "id", "object": "chat.completion", "model": "mock", "created": 1}
-        end = {"index": 0, "delta": {}, "finish_reason": "stop"}
+        end = {"index": 0, "delta": {}, "finish_reason": response.get("reason", "stop")}
         if request.get("stream"):
             choices = [{"index": 0, "delta": delta} for delta in deltas]
             choices += [] if "cut" in response else [end]
@@ -356,6 +356,12 @@ def test_a_retry_replaces_its_text(agent, begin, follow, saves):
     job = begin(agent(model_steps={"attempts": 2}), {"text": ["Wrong"], "cut": True})
     assert "reset-step" in types(follow(job))
     assert summary(saves[-1]) == ["|", "Done."]
+
+
+def test_a_turn_is_warned_of_an_unknown_finish_reason(cluster, app, agent, begin):
+    job = begin(agent(), {**DONE, "reason": "tired"})
+    assert app.sync.result(job, timeout=20) == "Done."
+    assert "tired" in str(warnings_of(cluster, job))
 
 
 def test_a_canceled_turn_has_saved_each_call(app, agent, begin, follow, saves, results_in):

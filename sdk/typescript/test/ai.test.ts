@@ -131,6 +131,26 @@ test("a plain response that the provider ends with an error is retried", async (
   assert.equal(text, "stop");
 });
 
+test("a generation that was broken off is retried, and an unknown finish reason gets a warning", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const responses = ["abort", "insufficient_system_resource", "eos", "tired"].map((raw): Response => {
+    return { usage, finishReason: { unified: "other", raw }, content: [{ type: "text", text: raw }], warnings: [] };
+  });
+  const model = new MockLanguageModelV4({ doGenerate: responses });
+  const job = f.app.job(f.kind, async (run: Run, prompt: string) => {
+    const ai = durable(run, { modelSteps: { backoff: { firstMs: 1 } } });
+    return (await ai.generateText({ model, prompt })).text;
+  });
+  f.work();
+
+  const retried = await job.submit("Hello");
+  assert.equal(await job.result(retried.id), "eos");
+  assert.deepEqual(await warningsOf(f.node, retried.id), []);
+  const warned = await job.submit("Hello");
+  assert.equal(await job.result(warned.id), "tired");
+  assert.match(String(await warningsOf(f.node, warned.id)), /^incomplete_response: .* finish reason "tired"/);
+});
+
 test("an agent is durable with the models of prepareCall and prepareStep", async (t) => {
   const [unused, first, second] = [calling(), calling("pay"), calling()];
   const agent = new ToolLoopAgent({

@@ -25,6 +25,10 @@ interface Recorded {
 }
 
 const endedEarly = "the model's stream has ended without a finish reason";
+/** Besides "error", these are the finish reasons of vLLM, DeepSeek and Z.AI for a failed generation. */
+const brokenOff = ["error", "abort", "aborted", "insufficient_system_resource", "network_error"];
+/** Compatible servers pass these on from their models, and the AI SDK reports them as "other". */
+const ordinary = ["stop", "eos", "eos_token", "stop_sequence", "end_turn", "tool_use", "compaction"];
 const bytesPerToken = 4;
 const fileTokens = 1500;
 const defaultOutputTokens = 1024;
@@ -60,9 +64,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
 
   const send = async (step: Step): Promise<Recorded> => {
     const response = await requestOnce(call, model, { ...request, abortSignal: step.signal }, options);
-    // Compatible providers report it as an unknown reason.
-    if (response.finishReason.unified === "error" || response.finishReason.raw === "error")
-      throw new RetryableError(codes.incompleteResponse, "the model's response has ended in an error");
+    checkFinishReason(call, response.finishReason);
     checkEnd(call, `${model.provider} ${model.modelId}`, response.finishReason);
     const { inputTokens, outputTokens } = response.usage;
     // If the provider has sent no counts, the estimate stands.
@@ -163,6 +165,16 @@ async function streamInto({ options, run, turn }: AgentCall, model: Model, reque
   }
   if (!finish) throw new RetryableError(codes.incompleteResponse, endedEarly);
   return { ...collected, ...finish };
+}
+
+/** An unknown reason only gets a warning, because a provider may end every response with it. */
+function checkFinishReason({ attempt }: AgentCall, { unified, raw = "" }: Response["finishReason"]): void {
+  if (unified === "error" || brokenOff.includes(raw))
+    throw new RetryableError(codes.incompleteResponse, "the model's response has ended in an error");
+  if (unified === "other" && raw && !ordinary.includes(raw)) {
+    const message = `the model's response has the unknown finish reason "${raw}", and may be cut off`;
+    attempt.warnings.add(codes.incompleteResponse, message);
+  }
 }
 
 /** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */

@@ -10,7 +10,7 @@ from typing import Any
 from agents import Model, OpenAIChatCompletionsModel
 from openai.types.chat import ChatCompletionChunk
 
-from .streams import UNMARKED, StreamEnd, incomplete
+from .streams import UNMARKED, StreamEnd, check_finish_reason, incomplete
 
 
 def with_checked_responses(model: Model) -> Model:
@@ -23,8 +23,8 @@ def with_checked_responses(model: Model) -> Model:
         if isinstance(fetched, tuple):
             response, stream = fetched
             return response, _CheckedStream(stream)
-        if any(choice.finish_reason == "error" for choice in fetched.choices or ()):
-            raise incomplete()
+        for choice in fetched.choices or ():
+            check_finish_reason(choice.finish_reason)
         return fetched
 
     checked = copy.copy(model)
@@ -43,7 +43,6 @@ class _CheckedStream:
         end = StreamEnd(self._stream)
         async for chunk in end.follow(self._stream):
             yield chunk
-        if end.reason == "error":
-            raise incomplete()
+        check_finish_reason(end.reason)
         if not end.is_marked:
             raise incomplete(f"{UNMARKED}: if the provider never sends one, leave out `stream`")

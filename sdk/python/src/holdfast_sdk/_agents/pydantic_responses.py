@@ -11,11 +11,10 @@ from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.wrapper import WrapperModel
 
 from .. import codes
-from .._engine.attempt import attempt_of
 from .._engine.frames import Position
 from .records import Where
-from .steps import host_of, locate
-from .streams import UNMARKED, StreamEnd, incomplete
+from .steps import host_of, locate, warn
+from .streams import BROKEN_OFF, UNMARKED, StreamEnd, check_finish_reason, incomplete
 
 _FOLLOWS_OUTPUT = "_holdfast_follows_output"
 
@@ -32,14 +31,16 @@ def has_version_or_budget(where: Where) -> bool:
 def check_response(where: Where, response: Mapping[str, Any]) -> None:
     """Takes the JSON of a response, which a model may have streamed without being asked to."""
     reason = (response.get("provider_details") or {}).get("finish_reason")
-    if "error" in (reason, response.get("finish_reason")):
+    if reason in BROKEN_OFF or response.get("finish_reason") == "error":
         # Without any parts it is no answer, and Pydantic AI asks again or falls back.
-        if response["parts"] or (reason == "error" and has_version_or_budget(where)):
+        if response["parts"] or (reason in BROKEN_OFF and has_version_or_budget(where)):
             raise incomplete()
     elif not reason and response.get("state") == "incomplete":
         raise incomplete("the model's stream has ended early")
     elif not reason and response.get("provider_name") == "anthropic":  # a gateway may have cut it
         _reject_or_warn(where, response["model_name"], has_marked_before=False)
+    elif not response.get("finish_reason") and response.get("state") != "suspended":
+        check_finish_reason(reason)  # Pydantic AI does not know it
 
 
 class CheckedModel(WrapperModel):
@@ -125,6 +126,4 @@ def _reject_or_warn(where: Where, model: str, has_marked_before: bool) -> None:
     if has_marked_before or not isinstance(where, Position) or has_version_or_budget(where):
         raise incomplete(f"{UNMARKED}: if the provider never sends one, do not stream responses")
     message = f"{UNMARKED}, so the answer of {model!r} may be cut off: give the job a version"
-    attempt_of(where.frame).warn(
-        codes.INCOMPLETE_RESPONSE, f"{message}, which retries such a request"
-    )
+    warn(codes.INCOMPLETE_RESPONSE, f"{message}, which retries such a request")

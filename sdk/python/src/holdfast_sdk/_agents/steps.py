@@ -127,6 +127,14 @@ def report_usage(usage: Mapping[str, int]) -> None:
         inside.frame.meter.report(usage)
 
 
+def warn(code: str, message: str) -> None:
+    inside = locate()
+    if isinstance(inside, workflow.Position):
+        inside.workflow.warn(code, message)
+    elif inside:
+        attempt_of(inside.frame).warn(code, message)
+
+
 def storable(value: object) -> Any:
     """Replaces half of a surrogate pair, which a node would reject, and joins two halves."""
     text = json.dumps(value, ensure_ascii=False)

@@ -9,12 +9,27 @@ from typing import Any
 
 from .. import codes
 from .._errors import RetryableError
+from .steps import warn
 
 UNMARKED = "the model's stream has ended without a finish reason, final usage or [DONE]"
+# Besides "error", these are the finish reasons of vLLM, DeepSeek and Z.AI for a failed generation.
+BROKEN_OFF = ("error", "abort", "aborted", "insufficient_system_resource", "network_error")
+# Those of OpenAI, and those that compatible servers pass on from their models.
+_ORDINARY = {"stop", "length", "tool_calls", "function_call", "content_filter"}
+_ORDINARY |= {"eos", "eos_token", "stop_sequence", "end_turn", "tool_use", "compaction"}
 
 
 def incomplete(message: str = "the model's response has ended in an error") -> RetryableError:
     return RetryableError(codes.INCOMPLETE_RESPONSE, message)
+
+
+def check_finish_reason(reason: str | None) -> None:
+    """An unknown reason only gets a warning, because a provider may end every response with it."""
+    if reason in BROKEN_OFF:
+        raise incomplete()
+    if reason and reason not in _ORDINARY:
+        message = f"the model's response has the unknown finish reason {reason!r}"
+        warn(codes.INCOMPLETE_RESPONSE, f"{message}, and may be cut off")
 
 
 class StreamEnd:
