@@ -19,10 +19,19 @@ from pydantic_ai.capabilities import Hooks, ProcessHistory
 from pydantic_ai.messages import ModelMessagesTypeAdapter
 from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
-from support import await_suspension, eventually, failure, forever, text_of, warnings_of
+from support import (
+    Nodes,
+    await_suspension,
+    eventually,
+    failure,
+    forever,
+    running,
+    text_of,
+    warnings_of,
+)
 from test_workflow_agents import client, pydantic_agent
 
-from holdfast_sdk import ClusterError, PermanentError
+from holdfast_sdk import ClusterError, Holdfast, PermanentError
 from holdfast_sdk._workflow.workflow import position
 from holdfast_sdk.chat import Turn, follow_turn
 from holdfast_sdk.openai_agents import HoldfastRunner
@@ -482,6 +491,42 @@ def test_a_gap_or_an_error_of_the_cluster_asks_for_a_reload(app, begin, follow):
     app.sync.result(job, timeout=20)
     for each in (job, "missing"):
         assert "Reload" in follow(each)[-1]["errorText"]
+
+
+class TestFullState:
+    @pytest.fixture
+    def app(self, tmp_path):
+        with Nodes(tmp_path, 1, "--state-quota", "16MiB") as nodes:
+            yield Holdfast(nodes.http)
+
+    def fill(self, app):
+        while True:
+            app.sync.submit("filler", "x" * 500_000)
+
+    def test_the_page_gets_only_its_approval(self, app, follow, provider, saves, monkeypatch):
+        monkeypatch.setattr("holdfast_sdk.chat._SILENCE_MS", 20)
+        provider.script.append(calling("pay:a"))
+        converse = with_pydantic_ai()
+
+        @app.workflow("turn", attempts=1)
+        async def turn(run, _):
+            other = asyncio.create_task(run.ask("staff", bool, timeout=600, title="pay"))
+            await converse(Turn(saves.append))
+            other.cancel()
+
+        job = app.sync.submit(turn, None)
+        with pytest.raises(ClusterError, match=r"[Qq]uota"):
+            self.fill(app)
+        with running(app):
+            chunks = follow(job)
+            assert types(chunks)[1:] == ["tool-input-available", "tool-approval-request", "finish"]
+            assert (chunks[1]["toolName"], chunks[1]["input"]) == ("pay", {"item": "a"})
+
+            without_result = {"type": "tool-look", "toolCallId": "lost", "state": "input-available"}
+            assert "Reload" in follow(job, message={"parts": [without_result]})[-1]["errorText"]
+
+            follow(job, message=answering(job, True))
+        assert summary(saves[-1]) == ["|", "output-available", "|", "Done."]
 
 
 def test_a_turn_that_waits_for_the_spending_key_is_canceled(app, kind, begin, follow):

@@ -278,6 +278,32 @@ test("after a gap, the page gets the approval, and finally is told to reload", a
   assert.match(page.error?.message ?? "", /Reload/);
 });
 
+test("the page gets an approval that the stream has lost, but no other question", async () => {
+  const model = streaming(calling("pay"));
+  const id = await submit(async (run) => {
+    const flood = async () => {
+      await run.waitFor("flood");
+      await run.step("overflow", () => run.stream("chat").write(`${"x".repeat(1_200_000)}\n`));
+      await run.ask("staff", { schema: Boolean, title: "pay", withinMs: 3_600_000 });
+    };
+    const ai = durable(run, { approvalTimeoutMs: 3_600_000, chat: { save: () => undefined } });
+    const reply = ai.generateText({ ...loop, model, tools: { pay }, toolApproval: { pay: "user-approval" } });
+    await Promise.race([reply, flood()]);
+  });
+  await Page.open(id);
+  await app.signal(id, "flood", true);
+  await eventually(async () => (await app.get(id)).questions.length === 2);
+
+  const stale = new Page(id);
+  const withoutResult = { type: "tool-look", toolCallId: "lost", state: "input-available", input: {} } as const;
+  stale.messages = [{ id, role: "assistant", parts: [withoutResult] }];
+  const [page] = await Promise.all([Page.open(id), stale.sendMessage()]);
+  assert.match(stale.error?.message ?? "", /Reload/);
+  assert.deepEqual(page.shown, ["tool-pay approval-requested"]);
+  await page.answer(true);
+  assert.deepEqual(page.shown, ["tool-pay output-available", "|", 'text ["paid"]']);
+});
+
 test("a turn that has to wait for the spending key is canceled, but not for another key", async () => {
   await app.limits.set("spend", { unitRates: { tokens: { count: 10, perMs: 86_400_000 } } });
   const options = { modelSteps: { limitKeys: ["provider", "spend"], estimate: { tokens: 10 } } };

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from . import codes
-from ._agents.chat_events import STREAM, Page, is_tool
+from ._agents.chat_events import CALL_KEYWORD, STREAM, Page, is_tool
 from ._agents.chat_turn import Reply, Turn
 from ._client.client import _id_of
 from ._errors import ClusterError
@@ -65,6 +65,7 @@ class _Follower:
         self._unfinished_lines: dict[str, str] = {}
         self._unanswered: set[int] = set()
         self._has_gap = False
+        self._calls_before_gap: list[str] = []
 
     async def read(self) -> AsyncIterator[Message]:
         request = {"job_id": self._id, "stream": STREAM, "cursor": "", "wait_ms": _SILENCE_MS}
@@ -72,7 +73,7 @@ class _Follower:
         while end is None:
             read = await self._app._call("ReadStream", **request)
             request["cursor"] = read["cursor"]
-            for event in self._parse(read["chunks"]):
+            async for event in self._events_in(read):
                 if self._user_approves and is_tool(event) and "question" in event:
                     if self._page.has_another_call(event):
                         yield _error(_INCOMPLETE)
@@ -91,10 +92,25 @@ class _Follower:
                 end = _end_for(read["state"])
         yield end
 
+    async def _events_in(self, read: Message) -> AsyncIterator[Message]:
+        for event in self._parse(read["chunks"]):
+            yield event
+        if self._has_gap and (not read["chunks"] or self._awaits_user()):
+            async for event in self._lost_approvals():
+                yield event
+
+    async def _lost_approvals(self) -> AsyncIterator[Message]:
+        async for question in self._app.questions(job=self._id):
+            call = (question.schema or {}).get(CALL_KEYWORD)
+            if call and question.number not in self._unanswered:
+                part = {**call, "state": "approval-requested", "input": question.payload or {}}
+                yield {**part, "approval": {"id": call["toolCallId"]}, "question": question.number}
+
     def _parse(self, chunks: list[Message]) -> Iterator[Message]:
         for chunk in chunks:
             if chunk["gap"]:
                 self._has_gap = True
+                self._calls_before_gap = list(self._page.tools)
                 self._unfinished_lines.clear()
             start = "" if chunk["reset"] else self._unfinished_lines.get(chunk["source"], "")
             *lines, self._unfinished_lines[chunk["source"]] = (start + chunk["text"]).split("\n")
@@ -105,7 +121,7 @@ class _Follower:
                     self._has_gap = True  # the start of the line was dropped
 
     async def _answer(self, call_id: str, number: int) -> None:
-        """The number comes from the stream, so the page cannot answer any other question."""
+        """The number comes from the job, so the page cannot answer any other question."""
         shown = self._page.tools.get(call_id, {})
         if shown.get("state") != "approval-responded":
             self._unanswered.add(number)
@@ -126,8 +142,13 @@ class _Follower:
     async def _end_for_wait(self) -> Message | None:
         job = await self._app.get(self._id, input=False)
         assert job.view  # every node with streams reports it
-        if self._awaits_user() and any(each.number in self._unanswered for each in job.questions):
-            return {"type": "finish", "finishReason": "tool-calls"}
+        if any(each.number in self._unanswered for each in job.questions):
+            if self._awaits_user():
+                return {"type": "finish", "finishReason": "tool-calls"}
+            # The page would hold back its approval for a result that may be lost.
+            states = [self._page.tools[id]["state"] for id in self._calls_before_gap]
+            if "input-available" in states:
+                return _error(_INCOMPLETE)
         if job.view.phase == "backing_off" and job.error_code in _STALLS:
             return _error(_STALLED)
         if any(wait.type == "limit" and wait.name == self._spending_key for wait in job.view.waits):

@@ -1,6 +1,8 @@
 // What the turn of a chat writes to its stream, one JSON object on each line. Spec 18.2.
 
 export const chatStream = "chat";
+/** Names the tool call in the schema of its question, because a stream can lose events. */
+export const callKeyword = "x-chat-call";
 
 /** What the page gets instead of a tool's error, which may reveal internals. */
 export const toolFailed = "The tool call failed.";

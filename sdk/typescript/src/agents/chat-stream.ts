@@ -5,10 +5,11 @@ import type { StreamChunk } from "../transcript.js";
 import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 import type { Job } from "../values/job.js";
+import { stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import type { Holdfast } from "../worker/app.js";
 import { Page } from "./chat-chunks.js";
-import { type ChatEvent, chatStream, isTool, type ToolPart } from "./chat-events.js";
+import { callKeyword, type ChatEvent, chatStream, isTool, type ToolPart } from "./chat-events.js";
 
 export interface FollowTurnOptions {
   /** The reply that the page has sent back with its approvals. The job gets those, and the page gets only the rest. */
@@ -58,6 +59,7 @@ class Follower {
   /** The numbers of the questions that the page has yet to answer. */
   readonly #questions = new Set<number>();
   #hasGap = false;
+  #callsBeforeGap: string[] = [];
 
   constructor(app: Holdfast, id: string, options: FollowTurnOptions, signal: AbortSignal) {
     this.#app = app;
@@ -94,15 +96,31 @@ class Follower {
         if (!this.#hasGap) yield* this.#page.close();
         end = this.#endFor(read.state);
       } else if (read.chunks.length === 0 || this.#awaitsUser()) {
+        if (this.#hasGap) yield* this.#addLostApprovals();
         end = await this.#endForWait(await this.#app.get(this.#id, { signal: this.#signal }));
       }
     }
     yield end;
   }
 
+  async *#addLostApprovals(): AsyncGenerator<UIMessageChunk, void> {
+    const questions = this.#app.questions({ jobId: this.#id, signal: this.#signal });
+    for await (const { jsonSchema, number, payload } of questions) {
+      const call = jsonSchema?.[callKeyword] as Pick<ToolPart, "type" | "toolCallId"> | undefined;
+      if (!call || this.#questions.has(number)) continue;
+      const input: unknown = JSON.parse(stringify(payload ?? {})); // a bigint could not be sent to the page
+      const part: ToolPart = { ...call, state: "approval-requested", input, approval: { id: call.toolCallId } };
+      await this.#answer(part, number);
+      yield* this.#page.add(part);
+    }
+  }
+
   #parse({ source, text, reset, gap }: StreamChunk): ChatEvent[] {
-    this.#hasGap ||= gap;
-    if (gap) this.#lines.clear();
+    if (gap) {
+      this.#hasGap = true;
+      this.#callsBeforeGap = [...this.#page.tools.keys()];
+      this.#lines.clear();
+    }
     if (reset) this.#lines.delete(source);
     const lines = `${this.#lines.get(source) ?? ""}${text}`.split("\n");
     this.#lines.set(source, lines.pop() ?? "");
@@ -116,7 +134,7 @@ class Follower {
     });
   }
 
-  /** The number comes from the stream, so the page cannot answer any other question of the job. */
+  /** The number comes from the job, so the page cannot answer any other question. */
   async #answer({ toolCallId, type, input }: ToolPart, number: number): Promise<void> {
     if (this.#options.userApproves === false) return;
     const shown = this.#page.tools.get(toolCallId);
@@ -142,8 +160,12 @@ class Follower {
   }
 
   async #endForWait({ questions, view, error }: Job): Promise<UIMessageChunk | undefined> {
-    if (this.#awaitsUser() && questions.some(({ number }) => this.#questions.has(number)))
-      return { type: "finish", finishReason: "tool-calls" };
+    if (questions.some(({ number }) => this.#questions.has(number))) {
+      if (this.#awaitsUser()) return { type: "finish", finishReason: "tool-calls" };
+      // The page would hold back its approval for a result that may be lost.
+      if (this.#callsBeforeGap.some((id) => this.#page.tools.get(id)?.state === "input-available"))
+        return { type: "error", errorText: errors.incomplete };
+    }
     if (view?.phase === "backing_off" && stalls.includes(error?.code))
       return { type: "error", errorText: errors.stalled };
     if (!view?.waits.some(({ type, name }) => type === "limit" && name === this.#options.spendingKey)) return undefined;

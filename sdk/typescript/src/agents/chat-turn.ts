@@ -2,6 +2,7 @@
 import type { JSONValue, ModelMessage, ProviderMetadata, ToolCallPart, ToolResultPart, UIMessage } from "ai";
 import type { WorkflowRun } from "../jobs/run.js";
 import {
+  callKeyword,
   type ChatEvent,
   chatStream,
   isOpen,
@@ -159,6 +160,10 @@ export class ChatCall {
     this.#turn = turn;
     this.request = request;
     this.part = { type: `tool-${request.toolName}`, toolCallId, state: "input-available", input: request.input };
+  }
+
+  get answerSchema(): object {
+    return { type: "boolean", [callKeyword]: { type: this.part.type, toolCallId: this.part.toolCallId } };
   }
 
   /** Is called in the step that sends the question. */

@@ -234,6 +234,7 @@ export class DurableTools {
       const prompt = {
         title: title.slice(0, maxTitleLength),
         payload,
+        jsonSchema: inChat?.answerSchema,
         validate: true,
         approvers: call.options.approvers,
       };

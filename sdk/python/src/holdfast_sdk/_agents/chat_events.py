@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from .._values.codec import Message
 
 STREAM = "chat"
+CALL_KEYWORD = "x-chat-call"
+"""Names the tool call in the schema of its question, because a stream can lose events."""
 OPEN_STATES = ("input-available", "approval-requested", "approval-responded")
 """The states of an unfinished tool call, in their order."""
 

@@ -16,7 +16,7 @@ from .._errors import PermanentError
 from .._values.codec import Message
 from .._workflow.calls import Body
 from .._workflow.workflow import position
-from .chat_events import OPEN_STATES, STREAM, closed, is_tool
+from .chat_events import CALL_KEYWORD, OPEN_STATES, STREAM, closed, is_tool
 from .records import Where, names_in
 from .steps import EXPIRED, ApprovalOptions, ask_approval, storable
 from .workflows import run_at
@@ -139,7 +139,9 @@ class ChatCall:
 
         self.hidden = False
         self.show()
-        answer = await ask_approval(where, name, options, title, arguments, send)
+        call = {key: self._part[key] for key in ("type", "toolCallId")}
+        schema = {"type": "boolean", CALL_KEYWORD: call}
+        answer = await ask_approval(where, name, options, title, arguments, send, schema)
         self.decide(answer)
         return answer
 

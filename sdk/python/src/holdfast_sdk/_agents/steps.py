@@ -157,10 +157,11 @@ async def ask_approval(
     title: str,
     arguments: object,
     send: Callable[[int], object] = lambda _: None,
+    schema: Mapping[str, Any] | None = None,
 ) -> bool | None:
     """Returns None if there is no answer in time."""
     timeout, approvers = options
-    prompt = Prompt(title=title, payload=arguments, validate=True, approvers=approvers)
+    prompt = Prompt(title, arguments, schema, validate=True, approvers=approvers)
     try:
         if isinstance(where, Position):
             approved: bool = await _steps.ask(
