@@ -163,7 +163,7 @@ var groups = []group{{
 	codes: []code{{
 		name: "incomplete_response", only: "Python, TypeScript",
 		cause:  "the response of a model was cut off, or ended in an error",
-		remedy: "The request is retried. As a warning, it means that a job with neither a version nor a budget [took a stream without a finish reason](../spec/agent-integrations.md)",
+		remedy: "The request is retried. As a warning, it means that a response had an unknown finish reason, or that a job with neither a version nor a budget [took a stream without a finish reason](../spec/agent-integrations.md)",
 	}, {
 		name:   "database_unavailable",
 		cause:  "the worker cannot look for the result of a SQL step",
