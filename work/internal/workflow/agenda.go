@@ -21,7 +21,7 @@ type agenda struct {
 func (a *Attempt) newAgenda() *agenda {
 	w := a.live
 	plan := &a.agenda
-	*plan = agenda{busy: len(a.unwinding) > 0}
+	*plan = agenda{busy: a.holdsSteps()}
 	plan.timeout, plan.untilMs = w.nextTimeout()
 	for _, c := range w.openCalls() {
 		if stored := w.storedOutcome(c); stored != nil && c.Kind == journal.KindResult {
@@ -55,7 +55,7 @@ func (a *Attempt) addRun(plan *agenda, run *Execution) {
 	switch permit := &run.permit; {
 	case run.retry != nil:
 		plan.backoffs = append(plan.backoffs, run)
-	case run.interrupt != nil || len(a.unwinding) > 0 || followsTimeout:
+	case run.interrupt != nil || a.holdsSteps() || followsTimeout:
 		plan.busy = true
 	case permit.Once && a.host.Draining():
 		plan.handsBack = true

@@ -144,7 +144,7 @@ func (a *Attempt) runLive() (err error) {
 	for next := 0; err == nil && !w.Closed() && !w.retries && a.awaits == nil; {
 		a.collectSteps()
 		w.storeWarnings()
-		if w.done && len(a.unwinding) == 0 {
+		if w.done && len(a.unwinding) == 0 && !a.holdsWrites() {
 			break
 		}
 		plan := a.newAgenda()
@@ -163,7 +163,7 @@ func (a *Attempt) runLive() (err error) {
 // urgentDuty returns what precedes all new work, or nil.
 func (a *Attempt) urgentDuty(plan *agenda) func(*agenda) error {
 	switch {
-	case a.live.done:
+	case a.live.done || a.holdsWrites():
 		return a.awaitSteps
 	case a.committing != nil:
 		return a.awaitCommit
@@ -206,7 +206,7 @@ func (a *Attempt) rest(plan *agenda) error {
 		return nil
 	}
 	untilMs := min(a.checkAtMs, cmp.Or(plan.untilMs, never))
-	if untilMs == never && len(a.unwinding) == 0 {
+	if untilMs == never && !a.holdsSteps() {
 		<-a.news
 		return nil
 	}
@@ -220,10 +220,13 @@ func (a *Attempt) awaitSteps(*agenda) error {
 	return nil
 }
 
-// awaitNews also returns when a step that was given up counts as hung.
+// awaitNews also returns when a step that was given up counts as hung, or undos stop waiting for it.
 func (a *Attempt) awaitNews(limit time.Duration) {
 	if len(a.unwinding) > 0 {
 		limit = min(limit, time.Until(a.unwinding[0].hungAt))
+	}
+	if a.holdsUndos() {
+		limit = min(limit, time.Until(a.undosHeldUntil))
 	}
 	a.timer.Reset(limit)
 	select {

@@ -106,6 +106,7 @@ func (r *replay) deliveryOf(outcome *journal.Entry) func() {
 		reason := new(string)
 		_ = json.Unmarshal(outcome.Value, reason) // likewise
 		r.cancelReason.Store(reason)
+		r.canceledMs = r.NowMs()
 		return func() { r.cancelRoot(r.attempt.CancelCause) }
 	case t != nil && t.Err() == nil && !r.done:
 		return func() { t.cancel(t.elapsed) }

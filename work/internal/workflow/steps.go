@@ -31,6 +31,9 @@ type Execution struct {
 	// interrupt is nil until the run is launched.
 	interrupt context.CancelCauseFunc
 	hungAt    time.Time
+	// givenUpAt is on the worker's clock, and givenUpMs on the workflow's.
+	givenUpAt time.Time
+	givenUpMs uint64
 	// entry is set by the run's goroutine, and may be read once returned is set.
 	entry    *journal.Entry
 	returned bool
@@ -44,8 +47,12 @@ type steps struct {
 	// finished has the runs whose entries have yet to be stored.
 	finished []*Execution
 	// unwinding has those that were given up, and whose functions have neither returned nor hung.
-	unwinding  []*Execution
-	committing *Execution
+	unwinding []*Execution
+	// stopping has those that were given up and are still running, even if they have hung.
+	stopping []*Execution
+	// undosHeldUntil is zero unless a canceled job is waiting for them.
+	undosHeldUntil time.Time
+	committing     *Execution
 	// storing has the entries of runs while their write is in flight, or after it has failed.
 	storing    []journal.Write
 	lastPermit uint64
@@ -132,11 +139,14 @@ func (a *Attempt) collectSteps() {
 		c.run = nil
 		if run.interrupt != nil {
 			run.interrupt(c.Err)
-			run.hungAt = time.Now().Add(a.Grace)
+			run.givenUpAt, run.givenUpMs = time.Now(), a.live.NowMs()
+			run.hungAt = run.givenUpAt.Add(a.Grace)
+			a.stopping = append(a.stopping, run)
 		}
 		a.unwinding = append(a.unwinding, run)
 	}
 	a.live.givenUp = nil
+	a.updateUndoHold()
 	a.finished = slices.DeleteFunc(a.finished, (*Execution).isOver)
 	a.unwinding = slices.DeleteFunc(a.unwinding, func(run *Execution) bool {
 		ended := run.returned || !time.Now().Before(run.hungAt)
@@ -211,6 +221,7 @@ func (a *Attempt) windDown() {
 	w := a.live
 	runs := a.unwinding
 	a.unwinding = nil
+	a.undosHeldUntil = time.Time{}
 	for _, c := range slices.Concat(w.openCalls(), w.givenUp) {
 		if c.run != nil && (c.run.interrupt != nil || c.run.granted) { // a step that is only waiting keeps its place
 			runs = append(runs, c.run)

@@ -32,6 +32,7 @@ type Workflow struct {
 	// continuedMs is when the job was last continued. Open timeouts count from then.
 	continuedMs  uint64
 	cancelReason atomic.Pointer[string]
+	canceledMs   uint64
 
 	root       context.Context
 	cancelRoot context.CancelCauseFunc

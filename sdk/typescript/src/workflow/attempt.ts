@@ -71,9 +71,10 @@ export class Attempt {
     let next = 0;
     while (!host.halted && !workflow.retries) {
       steps.stopGivenUp();
-      if (!workflow.done) await (this.#storeUrgentInput() ?? duties[next++ % duties.length]?.());
-      else if (steps.unwinding.size > 0) await host.awaitNews(steps.nextHungAt);
-      else return;
+      const mustWait = steps.undos.holdsWrites || (workflow.done && steps.unwinding.size > 0);
+      if (mustWait) await host.awaitNews(steps.nextCheckAt);
+      else if (workflow.done) return;
+      else await (this.#storeUrgentInput() ?? duties[next++ % duties.length]?.());
     }
   }
 
@@ -115,7 +116,7 @@ export class Attempt {
 
   async #awaitCommit(run: Execution): Promise<void> {
     const record = this.#steps.finished.get(run);
-    if (!record && run.mayCommit) return this.#host.awaitNews(this.#steps.nextHungAt);
+    if (!record && run.mayCommit) return this.#host.awaitNews(this.#steps.nextCheckAt);
     this.#committing = undefined;
     this.#host.changed();
     if (record) await this.#store([this.#steps.settle(run, record)]);
@@ -237,6 +238,6 @@ export class Attempt {
 
   #rest(): Promise<void> {
     const timeoutAt = this.#writes.localTime(nextTimeout(this.#workflow).untilMs);
-    return this.#host.awaitNews(Math.min(this.#askAt, timeoutAt, this.#steps.nextHungAt));
+    return this.#host.awaitNews(Math.min(this.#askAt, timeoutAt, this.#steps.nextCheckAt));
   }
 }

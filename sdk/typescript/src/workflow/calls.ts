@@ -19,7 +19,8 @@ export interface Body {
   /** Only the function of a SQL step gets `tx`. */
   readonly fn: (step: Step, tx?: unknown) => unknown;
   readonly db?: Database<unknown>;
-  readonly options: StepOptions;
+  /** With `undoesNothing`, the step does not wait for a hung function even in a cleanup. */
+  readonly options: StepOptions & { undoesNothing?: boolean };
   readonly details?: Details;
   /** The async context and the stack of the call. */
   readonly context: AsyncResource;
@@ -61,6 +62,7 @@ export interface Call {
 export interface Timeout {
   readonly ms: number;
   readonly startedMs: number;
+  readonly block: Block;
   readonly item: Item | undefined;
   /** The timeout of a signal wait fires only while that is awaited, or it could beat a signal that came in time. */
   readonly wait?: Call;

@@ -154,6 +154,7 @@ export class Runner implements WorkflowRun {
     // A `catch` around the whole workflow would undo a job that only starts over.
     if (workflow.ending?.how === "continued" && !outer.cleansUp) return never();
     const wasAborted = outer.signal.aborted;
+    workflow.openCleanups++;
     try {
       return await this.#runBlock(new Block(outer, true), [], fn);
     } catch (error) {
@@ -161,6 +162,7 @@ export class Runner implements WorkflowRun {
       if (!workflow.replaying && !isCancellation(error)) workflow.warnings.add(codes.cleanupFailed, message);
       throw error;
     } finally {
+      workflow.openCleanups--;
       if (!wasAborted) outer.signal.throwIfAborted();
     }
   }

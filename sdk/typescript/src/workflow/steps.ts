@@ -5,6 +5,7 @@ import type * as wire from "../values/wire.js";
 import type { Call } from "./calls.js";
 import { Execution } from "./execution.js";
 import type { Host } from "./host.js";
+import { Undos } from "./undos.js";
 import type { Workflow } from "./workflow.js";
 
 export class Steps {
@@ -15,11 +16,13 @@ export class Steps {
   readonly unwinding = new Set<Execution>();
   /** The calls whose functions an earlier attempt may have started. */
   inherited = new Set<Call>();
+  readonly undos: Undos;
   readonly #host: Host;
   readonly #workflow: Workflow;
   readonly #current = new Map<Call, Execution>();
 
   constructor(host: Host, workflow: Workflow) {
+    this.undos = new Undos(host, workflow);
     this.#host = host;
     this.#workflow = workflow;
   }
@@ -52,6 +55,7 @@ export class Steps {
     host.functions.add(run);
     void run.launch().then(() => {
       host.functions.delete(run);
+      this.undos.givenUp.delete(run);
       if (this.running.delete(run) && run.record) this.finished.set(run, run.record);
       host.changed();
     });
@@ -80,7 +84,10 @@ export class Steps {
       this.finished.delete(run);
       this.unwinding.add(run);
       run.interrupt("the workflow has given up the step");
+      if (this.#host.functions.has(run))
+        this.undos.givenUp.set(run, { localMs: this.#host.now(), workflowMs: this.#workflow.nowMs });
     }
+    this.undos.update();
     this.#noteHung();
     for (const run of this.unwinding) {
       if (this.#host.functions.has(run) && !run.hung) continue;
@@ -97,9 +104,10 @@ export class Steps {
     return runs.filter((run) => run.interruptedAt < Infinity && !run.hung && this.#host.functions.has(run));
   }
 
-  get nextHungAt(): number {
+  /** When a function next counts as hung, or undos stop waiting for one. */
+  get nextCheckAt(): number {
     const since = this.#stopping.reduce((earliest, run) => Math.min(earliest, run.interruptedAt), Infinity);
-    return since + this.#host.host.delays.graceMs;
+    return Math.min(since + this.#host.host.delays.graceMs, this.undos.heldUntil ?? Infinity);
   }
 
   #noteHung(): void {

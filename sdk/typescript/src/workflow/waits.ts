@@ -36,12 +36,13 @@ export class Agenda {
 
   constructor(host: Host, workflow: Workflow, steps: Steps) {
     this.timeout = nextTimeout(workflow);
-    this.busy = steps.running.size + steps.finished.size + steps.unwinding.size > 0;
+    this.busy = steps.running.size + steps.finished.size + steps.unwinding.size > 0 || steps.undos.holdsSuspension;
     for (const call of workflow.open.values()) {
       if (call.item?.held) continue;
       const run = steps.nextRun(call);
       if (run?.launched) continue;
-      if (run) this.#addRun(host, run, steps.unwinding.size > 0, workflow.cancelReason !== undefined);
+      const unwinding = steps.unwinding.size > 0 || steps.undos.holds(call);
+      if (run) this.#addRun(host, run, unwinding, workflow.cancelReason !== undefined);
       else if (call.question && workflow.isNew(call)) this.busy = true;
       else this.#addWait(call);
     }

@@ -88,6 +88,8 @@ export class Workflow implements ValueChecker {
   readonly timeouts = new Map<string, Timeout>();
   readonly maps = new Set<Slots>();
   cancelReason: string | undefined;
+  canceledMs: number | undefined;
+  openCleanups = 0;
   /** What the input's schema has converted. */
   conversions: readonly Conversion[] = [];
   /** Where the workflow has started native work that may be harmless, such as hashing. */
@@ -188,6 +190,7 @@ export class Workflow implements ValueChecker {
 
   cancel(reason: string): void {
     this.cancelReason = reason;
+    this.canceledMs = this.nowMs;
     this.root.block.controller.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
   }
 
@@ -346,12 +349,12 @@ export class Workflow implements ValueChecker {
 
   /** Returns a function that clears the timeout. Only a timeout that fires is stored. */
   startTimeout(name: string, ms: number, expire: (error: Error) => void, wait?: Call): () => void {
-    const { scope, item } = this.position;
+    const { scope, block, item } = this.position;
     const path = this.claim(timeoutScope, displayPath(childPath(scope, name)), "call");
     const message = `the timeout "${name}"${scope && ` in "${displayPath(scope)}"`} has elapsed after ${ms} ms`;
     const error = new DOMException(message, "TimeoutError"); // only now does the stack have the workflow's line
     const fire = () => expire(standingFor(error, [path]));
-    this.timeouts.set(path, { ms, startedMs: this.nowMs, item, wait, fire });
+    this.timeouts.set(path, { ms, startedMs: this.nowMs, block, item, wait, fire });
     return () => this.timeouts.delete(path);
   }
 

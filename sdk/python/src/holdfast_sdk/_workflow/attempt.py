@@ -127,11 +127,13 @@ class Attempt:
         while not workflow.done:
             self._check()
             steps.stop_given_up()
-            if not await self._store_urgent_input():
+            if steps.undos.holds_writes:
+                await self._await_news(math.inf)
+            elif not await self._store_urgent_input():
                 await next(duties)()
         if not workflow.retries:
             steps.stop_given_up()
-            while steps.unwinding:
+            while steps.unwinding or steps.undos.holds_writes:
                 await self._await_news(math.inf)
                 self._check()
                 steps.stop_given_up()
@@ -339,7 +341,7 @@ class Attempt:
     async def _await_news(self, until: float) -> None:
         host = self._host
         if not host.news.is_set():
-            until = min(until, self._steps.next_hung_at())
+            until = min(until, self._steps.next_hung_at(), self._steps.undos.held_until or math.inf)
             alarm = host.loop.call_at(until, host.news.set) if until < math.inf else None
             await host.news.wait()
             if alarm:

@@ -30,6 +30,8 @@ class Body(NamedTuple):
     hints: Message | None = None
     """These are stored beside the result, and the function may add to them."""
     has_digest: bool = True
+    undoes_nothing: bool = False
+    """Even in a cleanup, it does not wait for a hung function."""
 
     def without_args(self) -> "Body":
         return Body(self.function, (), *self[2:])

@@ -11,6 +11,7 @@ from .._values.codec import Message
 from .calls import Call
 from .execution import Execution
 from .host import Host
+from .undos import Undos
 from .workflow import Workflow
 
 
@@ -23,6 +24,7 @@ class Steps:
         """These have been given up, and their functions have neither returned nor hung."""
         self.inherited: set[Call] = set()
         """The calls whose functions an earlier attempt may have started."""
+        self.undos = Undos(host, workflow)
         self._host = host
         self._workflow = workflow
         self._current: dict[Call, Execution] = {}
@@ -53,6 +55,7 @@ class Steps:
     def start(self, run: Execution) -> None:
         def finish(task: asyncio.Task[None]) -> None:
             del self._host.functions[task]
+            self.undos.given_up.pop(run, None)
             self._host.news.set()
             if run not in self.running:
                 return
@@ -86,9 +89,11 @@ class Steps:
 
     def stop_given_up(self) -> None:
         """Interrupts the calls that were given up, and records them once their functions end."""
-        interrupted = self.running and self._interrupted()
-        if not (self._workflow.given_up or self.unwinding or interrupted):
-            return
+        if self._workflow.given_up or self.unwinding or (self.running and self._interrupted()):
+            self._unwind()
+        self.undos.update()
+
+    def _unwind(self) -> None:
         calls, self._workflow.given_up = self._workflow.given_up, []
         for call in calls:
             if run := self._current.pop(call, None):
@@ -96,6 +101,8 @@ class Steps:
                 self.finished.pop(run, None)
                 self.unwinding[run] = None
                 run.interrupt()
+                if run.task in self._host.functions:
+                    self.undos.given_up[run] = self._host.loop.time(), self._workflow.loop.now
             else:
                 self._record_interruption(call, None)
         for run in self._interrupted():

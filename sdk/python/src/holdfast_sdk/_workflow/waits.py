@@ -20,7 +20,8 @@ class Agenda:
     def __init__(self, host: Host, workflow: Workflow, steps: Steps) -> None:
         self.waits: list[Message] = []
         self.startable: list[Execution] = []
-        self.busy = bool(steps.running or steps.finished or steps.unwinding)
+        has_runs = bool(steps.running or steps.finished or steps.unwinding)
+        self.busy = has_runs or steps.undos.holds_suspension
         """Something other than a wait keeps the job in the worker."""
         self.hands_back = False
         """A step is left to another worker, because a shutdown may cut off its only run."""
@@ -43,9 +44,10 @@ class Agenda:
     def _add_run(self, run: Execution) -> None:
         if run.task:
             return
+        unwinding = self._steps.unwinding or self._steps.undos.holds(run.call)
         if run.in_backoff:
             self.waits.append({"path": run.path})
-        elif self._steps.unwinding or self._follows_timer(run.call):
+        elif unwinding or self._follows_timer(run.call):
             self.busy = True
         elif run.runs_once and self._host.is_draining():
             self.hands_back = True

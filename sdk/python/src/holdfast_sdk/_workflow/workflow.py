@@ -82,6 +82,7 @@ class Workflow:
         """The calls that it has to await, with their names."""
         self.maps: list[Slots] = []
         self.cancel_reason: str | None = None
+        self.canceled_at: float | None = None
         self.defaults: dict[str, Message] = {}
         self._scopes: set[str] = set()
 
@@ -219,6 +220,7 @@ class Workflow:
 
     def cancel(self, reason: str) -> None:
         self.cancel_reason = reason
+        self.canceled_at = self.loop.now
         if self.ended_at is None:  # or it would cut the cleanup of the other tasks short
             self._root.cancel()
 

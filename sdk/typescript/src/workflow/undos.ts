@@ -1,0 +1,64 @@
+// Keeps an undo from overtaking the function of a step that was given up. Spec 17.6.
+import type { Call } from "./calls.js";
+import type { Execution } from "./execution.js";
+import type { Host } from "./host.js";
+import type { Workflow } from "./workflow.js";
+
+const maxWaitMs = 60_000;
+
+export class Undos {
+  /** When each running function was given up, on the worker's clock and the workflow's. */
+  readonly givenUp = new Map<Execution, { localMs: number; workflowMs: number }>();
+  heldUntil: number | undefined;
+  readonly #host: Host;
+  readonly #workflow: Workflow;
+
+  constructor(host: Host, workflow: Workflow) {
+    this.#host = host;
+    this.#workflow = workflow;
+  }
+
+  update(): void {
+    const latest = [...this.givenUp.values()].at(-1);
+    const until = latest && latest.localMs + this.#waitWithin(this.#deadlineMs() - latest.workflowMs);
+    if (until && this.#host.now() < until) {
+      this.heldUntil = until;
+    } else if (this.heldUntil) {
+      this.heldUntil = undefined;
+      this.#host.changed();
+    }
+  }
+
+  #deadlineMs(): number {
+    const { job, leasedMs, cancelReason } = this.#host;
+    const { canceledMs, nowMs, timeouts } = this.#workflow;
+    let nearest = leasedMs + Math.min(job.timeout_ms || Infinity, job.time_left_ms ?? Infinity);
+    if (cancelReason !== undefined && job.cleanup_ms)
+      nearest = Math.min(nearest, (canceledMs ?? nowMs) + job.cleanup_ms);
+    for (const { block, startedMs, ms } of timeouts.values())
+      if (block.cleansUp) nearest = Math.min(nearest, startedMs + ms);
+    return nearest;
+  }
+
+  /** Leaves time for the undo, because an early one is better than none. */
+  #waitWithin(leftMs: number): number {
+    const { graceMs } = this.#host.host.delays;
+    return Math.max(leftMs > graceMs ? graceMs : 0, Math.min(leftMs / 2, maxWaitMs));
+  }
+
+  /** A canceled job makes calls only in cleanups. */
+  holds(call: Call | undefined): boolean {
+    return this.heldUntil !== undefined && call?.block.cleansUp === true && !call.body?.options.undoesNothing;
+  }
+
+  /** The next attempt would not know of the function. */
+  get holdsSuspension(): boolean {
+    return this.heldUntil !== undefined && this.#workflow.openCleanups > 0;
+  }
+
+  /** Any write would start the children and questions that are queued. */
+  get holdsWrites(): boolean {
+    const { records, calls } = this.#workflow;
+    return records.some((each) => ("spawn" in each || "question" in each) && this.holds(calls.get(each.path ?? "")));
+  }
+}

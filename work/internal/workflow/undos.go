@@ -1,0 +1,65 @@
+package workflow
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+)
+
+// This file keeps the undo of a canceled job from overtaking a function that was given up. Spec 17.6.
+
+const maxUndoWaitMs = 60_000
+
+// updateUndoHold sets undosHeldUntil.
+func (a *Attempt) updateUndoHold() {
+	a.stopping = slices.DeleteFunc(a.stopping, func(run *Execution) bool { return run.returned })
+	if len(a.stopping) > 0 && a.live.CancelReason() != nil {
+		latest := a.stopping[len(a.stopping)-1]
+		if until := latest.givenUpAt.Add(a.undoWait(latest.givenUpMs)); time.Now().Before(until) {
+			a.undosHeldUntil = until
+			return
+		}
+	}
+	if a.holdsUndos() {
+		a.undosHeldUntil = time.Time{}
+		a.checkAtMs = 0
+	}
+}
+
+// undoWait leaves time for the undo, because an early one is better than none.
+func (a *Attempt) undoWait(sinceMs uint64) time.Duration {
+	leftMs := max(a.nearestDeadlineMs(), sinceMs) - sinceMs
+	wait := time.Duration(min(leftMs/2, maxUndoWaitMs)) * time.Millisecond
+	if leftMs > Milliseconds(a.Grace) {
+		return max(wait, a.Grace)
+	}
+	return wait
+}
+
+func (a *Attempt) nearestDeadlineMs() uint64 {
+	_, timeoutMs := a.live.nextTimeout()
+	nearest := min(a.live.canceledMs+rules.CleanupMs(a.Job), cmp.Or(timeoutMs, never))
+	if limitMs := a.Job.Policy.AttemptMs; limitMs > 0 {
+		nearest = min(nearest, a.Lease.ClaimedAtMs+limitMs)
+	}
+	if leftMs, limited := jobs.TimeLeftMs(a.Job, a.Lease.ClaimedAtMs); limited {
+		nearest = min(nearest, a.Lease.ClaimedAtMs+leftMs)
+	}
+	return nearest
+}
+
+func (a *Attempt) holdsUndos() bool { return !a.undosHeldUntil.IsZero() }
+
+// holdsSteps reports whether new steps and the job's suspension wait for a function that was given up.
+func (a *Attempt) holdsSteps() bool { return len(a.unwinding) > 0 || a.holdsUndos() }
+
+// holdsWrites reports whether a child or question has to wait, which any write would start.
+func (a *Attempt) holdsWrites() bool {
+	return a.holdsUndos() && slices.ContainsFunc(a.live.records, func(record journal.Write) bool {
+		return record.Child != nil || record.Entry.Kind == journal.KindQuestion
+	})
+}
