@@ -53,6 +53,28 @@ async def test_replay_skips_the_charge() -> None:
     assert effects == ["charge", "ship"]
 
 
+@app.workflow("shopping-cart")
+async def cart(run: Run, _: None) -> list[str]:
+    # region cart
+    items: list[str] = []
+    for turn in itertools.count():
+        with run.scope(f"turn {turn}"):
+            add, checkout = run.signal("add", str), run.signal("checkout", bool)
+            if await run.select(add, checkout) is checkout:
+                break
+            items.append(await add)
+    return items
+    # endregion
+
+
+async def test_a_loop_gets_every_signal() -> None:
+    job = await app.submit(cart, None)
+    for item in ("tea", "jam"):
+        await app.signal(job, "add", item)
+    await app.signal(job, "checkout", True)
+    assert await app.result(job) == ["tea", "jam"]
+
+
 async def has_arrived(parcel: str) -> bool:
     effects.append("track")
     return len(effects) == 3

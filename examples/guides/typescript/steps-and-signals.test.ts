@@ -48,6 +48,19 @@ const track = app.workflow("track", async (run, parcel: string) => {
   // endregion
 });
 
+const cart = app.workflow("shopping-cart", async (run) => {
+  // region cart
+  const items: string[] = [];
+  for (let turn = 0; ; turn++) {
+    const next = await run.scope(`turn ${turn}`, () =>
+      run.select({ add: run.onSignal<string>("add"), checkout: run.onSignal("checkout") }),
+    );
+    if (next.key === "checkout") return items;
+    items.push(next.value);
+  }
+  // endregion
+});
+
 function payByCard(order: Order): string {
   throw new PermanentError("declined", `${order.cents} is over the limit`);
 }
@@ -118,4 +131,11 @@ test("an at-most-once step is not retried", async () => {
   const job = await payout.submit(250);
   await assert.rejects(payout.result(job.id), JobFailedError);
   assert.deepEqual(effects, ["wire 250"]);
+});
+
+test("a loop gets every signal", async () => {
+  const { id } = await cart.submit(null);
+  for (const item of ["tea", "jam"]) await app.signal(id, "add", item);
+  await app.signal(id, "checkout", true);
+  assert.deepEqual(await cart.result(id), ["tea", "jam"]);
 });

@@ -339,6 +339,31 @@ test("a wait is awaited from the call of its then, even after a race", async () 
   assert.deepEqual(result, ["taken"]);
 });
 
+test("the loser of a race that takes a later wait's signal causes a warning", async () => {
+  const id = await h.start(async (run) => {
+    const next = (scope: string) =>
+      run.scope(scope, () => Promise.race(["add", "remove"].map((name) => run.waitFor(name).then(String))));
+    await h.send(run, "add", "tea");
+    const first = await next("0");
+    const second = next("1");
+    await h.send(run, "remove", "lost");
+    await h.send(run, "add", "jam");
+    return [first, await second];
+  });
+  assert.deepEqual(await app.result(id), ["tea", "jam"]);
+  assert.match(await h.warnings(id), /^signal_dropped: "0\/remove" took a signal while "1\/remove" .*run\.onSignal$/);
+});
+
+test("waits of one turn share the signals of a name without a warning", async () => {
+  const id = await h.start(async (run) => {
+    const votes = Promise.all(["a", "b"].map((scope) => run.scope(scope, () => run.waitFor("vote"))));
+    for (const vote of ["yes", "no"]) await h.send(run, "vote", vote);
+    return votes;
+  });
+  assert.deepEqual(await app.result(id), ["yes", "no"]);
+  assert.equal(await h.warnings(id), "");
+});
+
 test("a sleep that has lost a race does not wake the job", async () => {
   const attempts = await h.result(async (run) => {
     await Promise.race([service.step(run, "fast"), run.sleep("lost", dayMs)]);

@@ -41,6 +41,7 @@ export interface Call {
   readonly path: string;
   readonly schema: Schema | undefined;
   readonly madeMs: number;
+  readonly madeTurn: number;
   readonly block: Block;
   readonly item: Item | undefined;
   readonly waiters: Set<Waiter>;

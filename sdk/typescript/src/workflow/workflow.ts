@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { ValueChecker } from "../jobs/attempt.js";
 import type { Journal } from "../jobs/journal.js";
-import { childPath, displayPath, nameFault, scopesOf } from "../jobs/path.js";
+import { childPath, displayPath, nameFault, nameOf, scopesOf } from "../jobs/path.js";
 import type { Meter } from "../jobs/permits.js";
 import { own, type Unhandled } from "../jobs/rejections.js";
 import type { Author } from "../jobs/streams.js";
@@ -186,6 +186,7 @@ export class Workflow implements ValueChecker {
       waiter.remaining--;
       if (waiter.remaining === 0 || (outcome.error && !waiter.settle)) waiter.resolve(call);
     }
+    if (call.type === "signal" && !this.replaying) this.#warnIfSuperseded(call);
   }
 
   cancel(reason: string): void {
@@ -251,7 +252,8 @@ export class Workflow implements ValueChecker {
     const { scope, block, item } = this.locate(name);
     const aborted = [block.signal, signal].find((each) => each?.aborted);
     const path = aborted || this.closed ? name : this.claim(scope, name, "call");
-    const call: Call = { type, path, schema, madeMs: this.nowMs, block, item, waiters: new Set(), disposers: [] };
+    const { nowMs: madeMs, turn: madeTurn } = this;
+    const call: Call = { type, path, schema, madeMs, madeTurn, block, item, waiters: new Set(), disposers: [] };
     if (aborted || this.closed) {
       call.givenUp = { reason: aborted?.reason };
       this.#warnIfDropped(call);
@@ -301,6 +303,16 @@ export class Workflow implements ValueChecker {
       const advice = "await it, put a race inside run.abortable, or wrap the task of a queue in AsyncResource.bind";
       warn(`was given up, because its caller has returned: ${advice}`);
     }
+  }
+
+  /** Nothing tells the loser of a race from a branch that still needs its signal, so the wait has to stay open. */
+  #warnIfSuperseded({ path, madeTurn }: Call): void {
+    const isLater = (call: Call) => call.type === "signal" && call.madeTurn > madeTurn;
+    const later = [...this.open.values()].find((call) => isLater(call) && nameOf(call.path) === nameOf(path));
+    if (!later) return;
+    const fact = `"${displayPath(path)}" took a signal while "${displayPath(later.path)}" was waiting`;
+    const advice = "if it had lost a Promise.race, that signal is lost: use run.select with run.onSignal";
+    this.warnings.add(codes.signalDropped, `${fact}; ${advice}`);
   }
 
   /** Resolves with the call with which `count` of them have their outcomes, or one has failed. */
