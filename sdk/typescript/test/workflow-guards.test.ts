@@ -83,7 +83,7 @@ test("what could wake a workflow fails on the first run, with its line", async (
         void run.step("emit", () => emitter.emit("event"));
         return once(emitter, "event").then(() => run.sleep("late", 1));
       },
-      /"late" is called after something other than a call/,
+      /"late" is called after something other than a call.*restart the worker/,
     ],
   };
   // The wait would let the job be suspended, and the mistake cannot be caught.

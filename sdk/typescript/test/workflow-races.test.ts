@@ -120,7 +120,7 @@ test("a limiter that jobs share is reported", async () => {
   const program: Program = (run) => limit(() => run.waitFor("go"));
   await h.suspended(await h.start(program));
   const id = await h.start(program);
-  assert.match(await h.attemptError(id), /^not_deterministic/);
+  assert.match(await h.attemptError(id), /^not_deterministic.*p-limit.*restart the worker/);
   await h.cli("cancel", id, "--force");
 });
 

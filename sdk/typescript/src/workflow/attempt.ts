@@ -9,7 +9,7 @@ import type { Host } from "./host.js";
 import { Replay } from "./replay.js";
 import { Steps } from "./steps.js";
 import { Agenda, nextTimeout, rejectionsOf } from "./waits.js";
-import type { Workflow } from "./workflow.js";
+import { wakeAdvice, type Workflow } from "./workflow.js";
 import { fitting, type Question, Writes } from "./writes.js";
 
 const maxInputs = 90;
@@ -182,7 +182,7 @@ export class Attempt {
 
   #reportDeadlock(): never {
     const [error] = this.#workflow.unhandled.values();
-    let advice = "await only calls of the run, and move native timers, I/O and shared limiters into a step";
+    let advice = wakeAdvice;
     if (error) advice += `. A branch that was never awaited has thrown: ${describe(error)}`;
     this.#workflow.reject("nothing can wake the workflow", advice, []);
     throw new Parked();

@@ -27,6 +27,11 @@ const maxRejectionsInTurn = 100_000;
 /** A loop that also cleans up only gets a warning, because nothing tells it from a long queue of tasks. */
 const manyRejectingTurns = 100;
 
+/** @internal A workflow that is dropped runs no `finally`, and so releases nothing. */
+export const wakeAdvice =
+  "await only calls of the run, and move native timers, I/O and shared limiters into a step. " +
+  "If jobs share a limiter such as p-limit, it may have lost slots: restart the worker, or other jobs can hang";
+
 /** @internal */
 export interface RunningStep extends Author {
   readonly path: string;
@@ -228,8 +233,7 @@ export class Workflow implements ValueChecker {
 
   #checkTurn(event: string): boolean {
     if (running === this) return true;
-    const advice = "await only calls of the run, and move native timers, I/O and shared limiters into a step";
-    this.reject(`${event} after something other than a call had woken the workflow`, advice);
+    this.reject(`${event} after something other than a call had woken the workflow`, wakeAdvice);
     return false;
   }
 
