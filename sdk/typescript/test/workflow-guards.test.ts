@@ -65,7 +65,7 @@ test("what could wake a workflow fails on the first run, with its line", async (
   const pending = deferred().promise;
   const mistakes: Record<string, [Code, RegExp]> = {
     setTimeout: [() => new Promise((resolve) => setTimeout(resolve, 1)), /native timer.*run\.sleep/],
-    "timers/promises": [() => sleep(1), /native timer/],
+    "timers/promises": [() => sleep(1), /native timer.*into a step.*Only for logs and metrics.*outsideWorkflow/],
     "AbortSignal.timeout": [() => AbortSignal.timeout(1), /AbortSignal\.timeout.*run\.timeout/],
     fetch: [() => fetch(url), /fetch.*run\.step/],
     "node:http": [() => get(url), /run\.step/],

@@ -82,7 +82,7 @@ func (w *Workflow) switchTo(b *branch) {
 		return
 	}
 	const problem = "the workflow has been busy, or blocked on a channel, lock or sleep, for %v: " +
-		"use work.Map, work.Select or work.Timer, or move that code into a step\n%s"
+		"move that code into a step, or use work.Map, work.Select or work.Timer\n%s"
 	w.attempt.host.Warn(rules.WarningWorkflowBlocked, fmt.Sprintf(problem, blockedWarning, b.stack()))
 	if w.yieldsWithin(b, blockedLimit-blockedWarning) {
 		return

@@ -17,7 +17,7 @@ import { outsideWorkflow, positions, type Workflow } from "./workflow.js";
 
 const blockedMs = 2000;
 const inAStep = "move it into a function, and call that with run.step";
-const orExempt = "If the workflow does not depend on it, as with metrics, call it through outsideWorkflow";
+const orExempt = "Only for logs and metrics, use quietInReplay(logger), or outsideWorkflow, which every replay runs";
 const resources = new Map([
   ["FSREQPROMISE", "a file, or a module that is not loaded yet"],
   ["GETADDRINFOREQWRAP", "a network connection"],
@@ -157,8 +157,8 @@ export function installGuards(): void {
     const workflow = caller();
     // Caches and clients unref their background timers.
     const isLeft = () => isPending(timer) && timer.hasRef();
-    if (workflow)
-      forbidIfLeft(workflow, timer, isLeft, "a native timer", "use run.sleep, run.timeout or the retries of a step");
+    const advice = "move it into a step, or use run.sleep or run.timeout";
+    if (workflow) forbidIfLeft(workflow, timer, isLeft, "a native timer", advice);
   });
   // A branch that fails before it is awaited would end every worker that replays the job. Bun reports it late.
   claimRejections(() => {

@@ -60,7 +60,7 @@ export interface Position {
 export const positions = new AsyncLocalStorage<Position | undefined>();
 
 /**
- * Exempts a function from the rules of workflow code, as for a metrics client that opens its connection on first use.
+ * Exempts a function from the rules of workflow code. Use it only for logs and metrics, and a step for anything else.
  * It runs in every replay, and the workflow must not await or depend on what it does.
  */
 export function outsideWorkflow<T>(fn: () => T): T {
