@@ -43,6 +43,11 @@ async def step_with_timeout(run):
     await asyncio.wait_for(step(run), 30)
 
 
+async def step_in_race(run):
+    tasks = [asyncio.create_task(step(run)), asyncio.create_task(run.sleep("limit", 30))]
+    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+
+
 async def save_chat(run):
     await Draft(Turn(nothing), bool).save()
 
@@ -104,12 +109,20 @@ def test_an_undo_waits_for_the_function(undo):
         (step, {"timeout_ms": 30_000}, 15),
         (step, {"time_left_ms": 30_000}, 15),
         (step_with_timeout, {}, 15),
+        (step_in_race, {}, 15),
         (child, {"cleanup_ms": 14_000}, 10),
         (child, {"cleanup_ms": 4000}, 2),
     ],
 )
 def test_the_wait_leaves_time_for_the_undo(undo, limits, seconds):
     assert seconds_until(undo, STUCK, canceled=True, **limits) == seconds
+
+
+def test_a_child_that_waits_leaves_time_for_other_branches():
+    async def both(run):
+        await asyncio.gather(in_block(child)(run), asyncio.wait_for(run.step("other", nothing), 30))
+
+    assert seconds_until(both, STUCK, canceled=False) == 15
 
 
 def test_other_work_waits_only_until_the_function_hangs(monkeypatch):

@@ -66,8 +66,15 @@ test("the wait leaves time for the undo", async () => {
   for (const limit of ["cleanup_ms", "timeout_ms", "time_left_ms"])
     assert.equal(await secondsUntil(inCleanup(step), { limits: { [limit]: 30_000 } }), 15, limit);
   assert.equal(await secondsUntil(inCleanup((run) => run.timeout("short", 30_000, () => step(run)))), 15);
+  assert.equal(await secondsUntil(inCleanup((run) => Promise.race([step(run), run.sleep("race", 30_000)]))), 15);
   assert.equal(await secondsUntil(inCleanup(child), { limits: { cleanup_ms: 14_000 } }), 10);
   assert.equal(await secondsUntil(inCleanup(child), { limits: { cleanup_ms: 4000 } }), 2);
+});
+
+test("a child that waits leaves time for other branches", async () => {
+  const both: Undo = (run) =>
+    Promise.all([run.cleanup(() => child(run)), run.timeout("short", 30_000, () => run.step("other", nothing))]);
+  assert.equal(await secondsUntil(both, { canceled: false }), 15);
 });
 
 test("other work waits only until the function hangs", async () => {

@@ -41,13 +41,28 @@ func (a *Attempt) undoWait(sinceMs uint64) time.Duration {
 }
 
 func (a *Attempt) nearestDeadlineMs() uint64 {
-	_, timeoutMs := a.live.nextTimeout()
-	nearest := min(a.live.canceledMs+rules.CleanupMs(a.Job), cmp.Or(timeoutMs, never))
+	nearest := min(a.live.canceledMs+rules.CleanupMs(a.Job), a.nearestTimerMs())
 	if limitMs := a.Job.Policy.AttemptMs; limitMs > 0 {
 		nearest = min(nearest, a.Lease.ClaimedAtMs+limitMs)
 	}
 	if leftMs, limited := jobs.TimeLeftMs(a.Job, a.Lease.ClaimedAtMs); limited {
 		nearest = min(nearest, a.Lease.ClaimedAtMs+leftMs)
+	}
+	return nearest
+}
+
+// nearestTimerMs returns when the workflow itself may give up an undo that is waiting.
+func (a *Attempt) nearestTimerMs() uint64 {
+	hasStep := len(a.live.openCalls()) > 0
+	if !hasStep && !a.hasQueuedStart() {
+		return never
+	}
+	_, timeoutMs := a.live.nextTimeout()
+	nearest := cmp.Or(timeoutMs, never)
+	for _, c := range a.live.awaitedCalls() {
+		if start := a.Journal.Start(c.Path); start != nil && hasStep && c.Kind == journal.KindTimer {
+			nearest = min(nearest, start.DueMs())
+		}
 	}
 	return nearest
 }
@@ -58,8 +73,10 @@ func (a *Attempt) holdsUndos() bool { return !a.undosHeldUntil.IsZero() }
 func (a *Attempt) holdsSteps() bool { return len(a.unwinding) > 0 || a.holdsUndos() }
 
 // holdsWrites reports whether a child or question has to wait, which any write would start.
-func (a *Attempt) holdsWrites() bool {
-	return a.holdsUndos() && slices.ContainsFunc(a.live.records, func(record journal.Write) bool {
+func (a *Attempt) holdsWrites() bool { return a.holdsUndos() && a.hasQueuedStart() }
+
+func (a *Attempt) hasQueuedStart() bool {
+	return slices.ContainsFunc(a.live.records, func(record journal.Write) bool {
 		return record.Child != nil || record.Entry.Kind == journal.KindQuestion
 	})
 }

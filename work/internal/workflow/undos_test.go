@@ -38,6 +38,7 @@ func TestUndo_WaitsForFunctionThatWasGivenUp(t *testing.T) {
 		"attempt_timeout":         {undo, stuck, []work.Option{work.AttemptTimeout(30 * time.Second)}, "15s"},
 		"total_timeout":           {undo, stuck, []work.Option{work.Timeout(30 * time.Second)}, "15s"},
 		"timeout_around_undo":     {within("t", 30*time.Second, undo), stuck, nil, "15s"},
+		"race_with_timer":         {race(undo, sleep("limit", 30*time.Second)), stuck, nil, "15s"},
 		"at_least_the_grace":      {spawn("other", "undo"), stuck, []work.Option{work.CleanupTimeout(14 * time.Second)}, "10s"},
 		"child_precedes_deadline": {spawn("other", "undo"), stuck, []work.Option{work.CleanupTimeout(4 * time.Second)}, "2s"},
 	} {

@@ -86,6 +86,7 @@ def giving_up_does_not_cancel_the_function(patch):
 @_mutant("a step overtook one that was given up", seed=7)
 def giving_up_does_not_wait_for_the_function(patch):
     patch.setattr(hung, "GRACE_SECONDS", 0)
+    patch.setattr("holdfast_sdk._workflow.undos._MAX_WAIT_SECONDS", 0)
 
 
 @_mutant("a permit was left", seed=4)

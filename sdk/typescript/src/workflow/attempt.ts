@@ -71,10 +71,13 @@ export class Attempt {
     let next = 0;
     while (!host.halted && !workflow.retries) {
       steps.stopGivenUp();
-      const mustWait = steps.undos.holdsWrites || (workflow.done && steps.unwinding.size > 0);
-      if (mustWait) await host.awaitNews(steps.nextCheckAt);
-      else if (workflow.done) return;
-      else await (this.#storeUrgentInput() ?? duties[next++ % duties.length]?.());
+      if (steps.undos.holdsWrites || (workflow.done && steps.unwinding.size > 0)) {
+        await host.awaitNews(steps.nextCheckAt);
+        next = 0; // results precede a timer that is now overdue
+        continue;
+      }
+      if (workflow.done) return;
+      await (this.#storeUrgentInput() ?? duties[next++ % duties.length]?.());
     }
   }
 

@@ -47,6 +47,8 @@ export interface Call {
   readonly waiters: Set<Waiter>;
   /** These run when the call gets its outcome, or is given up. */
   readonly disposers: (() => void)[];
+  /** A timer fires no earlier than this. */
+  dueMs?: number;
   digest?: string;
   needs?: Needs;
   /** A step whose outcome is stored has none. */

@@ -264,7 +264,9 @@ export class Runner implements WorkflowRun {
 
   timer(name: string, ms: number): WorkflowFuture<null> {
     const timer_ms = duration("ms", Math.max(0, ms));
-    return this.#future(this.#workflow.make("timer", name), () => ({ timer_ms }));
+    const call = this.#workflow.make("timer", name);
+    call.dueMs = call.madeMs + timer_ms;
+    return this.#future(call, () => ({ timer_ms }));
   }
 
   onSignal<T>(name: string, { schema }: { schema?: Schema<unknown, T> } = {}): WorkflowFuture<T> {

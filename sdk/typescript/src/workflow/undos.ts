@@ -20,7 +20,7 @@ export class Undos {
 
   update(): void {
     const latest = [...this.givenUp.values()].at(-1);
-    const until = latest && latest.localMs + this.#waitWithin(this.#deadlineMs() - latest.workflowMs);
+    const until = latest && latest.localMs + this.#waitWithin(Math.min(...this.#deadlines()) - latest.workflowMs);
     if (until && this.#host.now() < until) {
       this.heldUntil = until;
     } else if (this.heldUntil) {
@@ -29,15 +29,22 @@ export class Undos {
     }
   }
 
-  #deadlineMs(): number {
+  *#deadlines(): Generator<number> {
     const { job, leasedMs, cancelReason } = this.#host;
-    const { canceledMs, nowMs, timeouts } = this.#workflow;
-    let nearest = leasedMs + Math.min(job.timeout_ms || Infinity, job.time_left_ms ?? Infinity);
-    if (cancelReason !== undefined && job.cleanup_ms)
-      nearest = Math.min(nearest, (canceledMs ?? nowMs) + job.cleanup_ms);
+    const { canceledMs, nowMs, timeouts, open } = this.#workflow;
+    yield leasedMs + Math.min(job.timeout_ms || Infinity, job.time_left_ms ?? Infinity);
+    if (cancelReason !== undefined && job.cleanup_ms) yield (canceledMs ?? nowMs) + job.cleanup_ms;
+    const calls = [...open.values()].filter((call) => call.block.cleansUp);
+    const hasStep = calls.some((call) => call.body); // a timer may be about to give it up
+    const stallsAll = this.#hasQueuedStart();
     for (const { block, startedMs, ms } of timeouts.values())
-      if (block.cleansUp) nearest = Math.min(nearest, startedMs + ms);
-    return nearest;
+      if (stallsAll || (hasStep && block.cleansUp)) yield startedMs + ms;
+    if (hasStep) yield* calls.flatMap((call) => call.dueMs ?? []);
+  }
+
+  #hasQueuedStart(): boolean {
+    const starts = this.#workflow.records.filter((record) => "spawn" in record || "question" in record);
+    return starts.some(({ path = "" }) => this.#workflow.calls.get(path)?.block.cleansUp);
   }
 
   /** Leaves time for the undo, because an early one is better than none. */
@@ -47,8 +54,8 @@ export class Undos {
   }
 
   /** A canceled job makes calls only in cleanups. */
-  holds(call: Call | undefined): boolean {
-    return this.heldUntil !== undefined && call?.block.cleansUp === true && !call.body?.options.undoesNothing;
+  holds(call: Call): boolean {
+    return this.heldUntil !== undefined && call.block.cleansUp && !call.body?.options.undoesNothing;
   }
 
   /** The next attempt would not know of the function. */
@@ -58,7 +65,6 @@ export class Undos {
 
   /** Any write would start the children and questions that are queued. */
   get holdsWrites(): boolean {
-    const { records, calls } = this.#workflow;
-    return records.some((each) => ("spawn" in each || "question" in each) && this.holds(calls.get(each.path ?? "")));
+    return this.heldUntil !== undefined && this.#hasQueuedStart();
   }
 }

@@ -93,6 +93,7 @@ export const mutants: Record<string, Mutant> = {
     apply: replacing(Steps, "stopGivenUp", (steps, stopGivenUp) => {
       stopGivenUp();
       for (const run of steps.unwinding) run.hung = true;
+      steps.undos.givenUp.clear();
       stopGivenUp();
     }),
   },

@@ -123,12 +123,14 @@ class Attempt:
             steps.inherited = {*workflow.open.values(), *workflow.given_up}
             await self._recover_commits()
         # They take turns, so that neither fast steps nor frequent signals starve the others.
-        duties = itertools.cycle([self._begin_round, self._ask, self._proceed, self._rest])
+        order = [self._begin_round, self._ask, self._proceed, self._rest]
+        duties = itertools.cycle(order)
         while not workflow.done:
             self._check()
             steps.stop_given_up()
             if steps.undos.holds_writes:
                 await self._await_news(math.inf)
+                duties = itertools.cycle(order)  # results precede a timer that is now overdue
             elif not await self._store_urgent_input():
                 await next(duties)()
         if not workflow.retries:

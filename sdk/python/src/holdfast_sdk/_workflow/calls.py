@@ -58,6 +58,8 @@ class Call:
     item: Item | None
     digest: str = ""
     body: Body | None = None
+    due_at: float | None = None
+    """A timer fires no earlier than this."""
     within_ms: int = 0
     """How long the recipient of a question has to answer."""
     schema: Message | None = None

@@ -277,7 +277,10 @@ class WorkflowRun:
             raise SignalTimeoutError(codes.SIGNAL_TIMEOUT, message) from error
 
     def timer(self, name: str, duration: Duration) -> WorkflowFuture:
-        return self._future("timer", name, Any, {"timer_ms": milliseconds(duration)})
+        timer_ms = milliseconds(duration)
+        timer = self._future("timer", name, Any, {"timer_ms": timer_ms})
+        timer._call.due_at = timer._call.made_at + timer_ms / 1000
+        return timer
 
     def signal(self, name: str, returns: Any) -> WorkflowFuture:
         return self._future("signal", name, returns, {"signal": name})

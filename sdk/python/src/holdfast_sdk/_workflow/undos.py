@@ -41,9 +41,18 @@ class Undos:
         yield (job["workflow"]["now_ms"] + left_ms) / 1000
         if lease.cancel_reason is not None and job.get("cleanup_ms"):
             yield (workflow.canceled_at or workflow.loop.now) + job["cleanup_ms"] / 1000
-        for path, timer in workflow.loop.timers.items():
-            if path.startswith(TIMEOUT) and self._cleans_up(timer.context):
-                yield timer.when()
+        timers = workflow.loop.timers.values()
+        if self._has_queued_start():  # it stalls the other branches too
+            yield from (timer.when() for timer in timers if timer.path.startswith(TIMEOUT))
+        calls = [call for call in workflow.open.values() if self._cleans_up(call.context)]
+        if any(call.body for call in calls):  # a timer may be about to give up that step
+            yield from (timer.when() for timer in timers if self._cleans_up(timer.context))
+            yield from (call.due_at for call in calls if call.due_at)
+
+    def _has_queued_start(self) -> bool:
+        records, calls = self._workflow.records, self._workflow.calls
+        starts = (calls[each["path"]] for each in records if each.keys() & {"spawn", "question"})
+        return any(self._cleans_up(call.context) for call in starts)
 
     def _cleans_up(self, context: Context) -> bool:
         return self._workflow.cancel_reason is not None or bool(context.get(cleanups))
@@ -64,10 +73,7 @@ class Undos:
     @property
     def holds_writes(self) -> bool:
         """Any write would start the children and questions that are queued."""
-        if not self.held_until:
-            return False
-        starts = (each for each in self._workflow.records if each.keys() & {"spawn", "question"})
-        return any(self.holds(self._workflow.calls[start["path"]]) for start in starts)
+        return self.held_until is not None and self._has_queued_start()
 
 
 def _wait_within(left: float) -> float:
