@@ -15,7 +15,9 @@ import { fitting, type Question, Writes } from "./writes.js";
 const maxInputs = 90;
 /** A shorter wait stays in the worker, which changes no result. */
 const shortWaitMs = 200;
-const keptAdvice = "accept its result with `job release --lenient`, or cancel with --force and continue --from it";
+const keptAdvice =
+  "accept its result with `job release --lenient`, or cancel with --force and continue --from it, " +
+  "which runs that step and all later ones again with new idempotency keys";
 
 export class Attempt {
   readonly replay: Replay;
