@@ -1,6 +1,7 @@
 // Builds the reply of a chat's turn, writes its events for the page, and saves it. Spec 18.1.
 import type { JSONValue, ModelMessage, ProviderMetadata, ToolCallPart, ToolResultPart, UIMessage } from "ai";
 import type { WorkflowRun } from "../jobs/run.js";
+import type { Body } from "../workflow/calls.js";
 import {
   callKeyword,
   type ChatEvent,
@@ -121,9 +122,11 @@ export class ChatTurn {
     const parts = this.#parts.map((part) => (isTool(part) && isOpen(part) ? unfinished(part) : part));
     const messages = [...this.previous, ...this.#settled, ...this.#latestMessages()];
     const reply = JSON.stringify({ messages, parts, revision: this.#revision }, bytesAsBase64);
-    await this.#run.step(`save #${++this.#saves}`, async () => {
+    const save = async () => {
       await this.#options.save(JSON.parse(reply) as Reply);
-    });
+    };
+    const options: Body["options"] = { undoesNothing: true };
+    await this.#run.step(`save #${++this.#saves}`, save, options);
   }
 
   #latestMessages(): ModelMessage[] {

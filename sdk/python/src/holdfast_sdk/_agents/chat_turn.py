@@ -105,7 +105,8 @@ class Draft:
             result = self._turn.save(json.loads(reply))
             return _without_result(result) if inspect.isawaitable(result) else None
 
-        await self.run._call_step(f"save #{self._saves}", Body(save, (), {}, has_digest=False))
+        body = Body(save, (), {}, has_digest=False, undoes_nothing=True)
+        await self.run._call_step(f"save #{self._saves}", body)
 
 
 class ChatCall:
