@@ -2,15 +2,23 @@
 
 Data is a scalar, a built-in collection, or a dataclass or model that holds nothing else. Any other
 object, such as a client, is passed as it is, and does not count.
+
+URLs, paths and other immutable values are data only for copying, because journals have digests that
+do not count them.
 """
 
 import copy
 import dataclasses
 import hashlib
-from datetime import date, time, timedelta
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import date, time, timedelta, tzinfo
 from decimal import Decimal
 from enum import Enum
 from functools import partial
+from numbers import Number
+from pathlib import PurePath
+from re import Pattern
 from typing import Any
 from uuid import UUID
 
@@ -18,6 +26,17 @@ from pydantic import BaseModel
 
 _LITERALS = frozenset([type(None), bool, int, float, str, bytes])
 _SCALARS = (date, time, timedelta, Decimal, UUID)
+_IMMUTABLE = (*_LITERALS, *_SCALARS, Enum, Number, Pattern, PurePath, tzinfo)
+# These classes are private, or are missing from some installations.
+_IMMUTABLE_BY_PACKAGE = {
+    "httpx": ("URL",),
+    "httpx2": ("URL",),
+    "ipaddress": ("_IPAddressBase",),
+    "pydantic": ("_BaseUrl", "_BaseMultiHostUrl", "_SecretBase", "NameEmail"),
+    "pydantic_core": ("Url", "MultiHostUrl"),
+    "typing": ("_GenericAlias",),  # an instance of a generic dataclass may have one
+    "yarl": ("URL",),
+}
 _EMPTY = ("None", "False", "0", "0.0", "''", "[]", "{}")
 
 
@@ -97,4 +116,28 @@ def _copy(value: Any) -> Any:
         return {key: _copy(item) for key, item in value.items()}
     others: list[object] = []
     _describe(value, others)
-    return value if others else copy.deepcopy(value)
+    if not others:
+        return copy.deepcopy(value)
+    with suppress(Exception):  # a cycle, for example, must not leave the other arguments uncopied
+        leaves = {id(leaf): leaf for leaf in _leaves_of(value)}
+        if all(map(_is_immutable, leaves.values())):
+            return copy.deepcopy(value, memo=leaves)
+    return value
+
+
+def _leaves_of(value: object) -> Iterator[object]:
+    """Also visits the attributes that are not fields, where a client may keep its connection."""
+    if isinstance(value, list | tuple | dict | set | frozenset):
+        for item in value.items() if isinstance(value, dict) else value:
+            yield from _leaves_of(item)
+    elif isinstance(value, BaseModel) or dataclasses.is_dataclass(type(value)):
+        yield from _leaves_of(object.__getstate__(value))
+    else:
+        yield value
+
+
+def _is_immutable(value: object) -> bool:
+    return isinstance(value, _IMMUTABLE) or any(
+        base.__name__ in _IMMUTABLE_BY_PACKAGE.get(base.__module__.partition(".")[0], ())
+        for base in type(value).__mro__
+    )
