@@ -93,10 +93,39 @@ app.sync.get(job)
 """
 
 
+FORK_DURING_FIRST_CALL = """
+import faulthandler, os, sys, threading, warnings
+from holdfast_sdk import Holdfast
+warnings.filterwarnings("ignore", "This process", DeprecationWarning)
+connecting, forked = threading.Event(), threading.Event()
+
+class SlowNodes(list):
+    def __iter__(self):
+        if not connecting.is_set():
+            connecting.set()
+            forked.wait()
+        return super().__iter__()
+
+app = Holdfast(SlowNodes(os.environ["HOLDFAST_HTTP"].split(",")))
+first = threading.Thread(target=app.sync.submit, args=(sys.argv[1], None))
+first.start()
+connecting.wait()
+child = os.fork()
+if not child:
+    faulthandler.dump_traceback_later(30, exit=True)
+    app.sync.submit(sys.argv[1], None)
+    os._exit(0)
+forked.set()
+first.join()
+assert os.waitpid(child, 0)[1] == 0
+"""
+
+
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
-def test_a_fork_after_first_use(cluster, kind):
+@pytest.mark.parametrize("program", [FORK, FORK_DURING_FIRST_CALL], ids=["after", "during"])
+def test_a_fork_around_first_use(cluster, kind, program):
     env = os.environ | {"HOLDFAST_HTTP": f" {cluster.urls[0]}/ , "}
-    command = [sys.executable, "-c", FORK, kind]
+    command = [sys.executable, "-c", program, kind]
     done = subprocess.run(command, env=env, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
 

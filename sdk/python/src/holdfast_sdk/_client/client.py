@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import contextvars
-import functools
 import os
 import secrets
 import time
@@ -22,6 +21,7 @@ from .._jobs.middleware import Middleware, Operation, surround
 from .._jobs.options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
 from .._jobs.questions import OpenQuestion, open_question_of, question_filter
 from .._runtime import io
+from .._runtime.lazy import Lazy
 from .._transport import large as _large
 from .._transport.credentials import Credentials, File
 from .._transport.registry import Listing, Registry
@@ -120,7 +120,7 @@ class Client:
         self._middleware = tuple(middleware)
         self._sharing: Sharing | None = None
 
-    @functools.cached_property
+    @Lazy
     def _transport(self) -> Transport:
         # Modules create their app on import, often before the environment is complete.
         return self._connect()

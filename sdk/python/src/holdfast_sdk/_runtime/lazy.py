@@ -1,4 +1,4 @@
-"""Attributes that most jobs never need, and that the garbage collector then need not visit."""
+"""Attributes that are built on first use. Until then, they cost the garbage collector nothing."""
 
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
@@ -7,7 +7,10 @@ T = TypeVar("T")
 
 
 class Lazy(Generic[T]):
-    """Like `cached_property`, but threads that race get the same value, without a lock."""
+    """Like `cached_property`, but threads that race get the same value, without a lock.
+
+    Before Python 3.12, `cached_property` has a lock, which a fork can copy while it is held.
+    """
 
     def __init__(self, build: Callable[[Any], T]) -> None:
         self._build = build

@@ -11,6 +11,8 @@ from typing import Any, Final, NamedTuple
 from pydantic import TypeAdapter
 from pydantic_core import SchemaValidator, to_json
 
+from .._runtime.lazy import Lazy
+
 Schema = Mapping[str, Any]
 
 ABSENT: Final[Any] = object()
@@ -114,7 +116,7 @@ class Shape:
                 pending += (part.shape for part in shape._parts.values())
         return found
 
-    @functools.cached_property
+    @Lazy
     def kinds(self) -> set[str]:
         """The types of the members here and inside, and whether there are unions or serializers."""
         kinds = set()
@@ -128,32 +130,32 @@ class Shape:
                 kinds.add("container")
         return kinds
 
-    @functools.cached_property
+    @Lazy
     def has_defaults(self) -> bool:
         return any(shape._has_default for shape in self._with_inner())
 
-    @functools.cached_property
+    @Lazy
     def has_factories(self) -> bool:
         return any(shape._generates for shape in self._with_inner())
 
-    @functools.cached_property
+    @Lazy
     def has_validators(self) -> bool:
         return any(shape.converts or shape._derives for shape in self._with_inner())
 
-    @functools.cached_property
+    @Lazy
     def has_sets(self) -> bool:
         return not self.kinds.isdisjoint(("set", "frozenset"))
 
-    @functools.cached_property
+    @Lazy
     def has_inner_sets(self) -> bool:
         return any(part.shape.has_sets for part in self._parts.values())
 
-    @functools.cached_property
+    @Lazy
     def is_plain(self) -> bool:
         """Whether it has only the types of JSON, with one for each place."""
         return self.kinds <= {"any", "none", "bool", "int", "float", "str", "list", "tuple", "dict"}
 
-    @functools.cached_property
+    @Lazy
     def has_typed_dict(self) -> bool:
         return any(member["type"] == "typed-dict" for member in self._members)
 
@@ -181,7 +183,7 @@ class Shape:
             parts = _parts_of_class(owner)  # a validator may return any class
         return parts.get((owner, key)) or parts.get((owner, None)) or _UNDECLARED
 
-    @functools.cached_property
+    @Lazy
     def _parts(self) -> dict[tuple[type, object], Part]:
         slots: dict[tuple[type, object], list[_Slot]] = defaultdict(list)
         for member in {id(each): each for each in self._members}.values():
@@ -214,7 +216,7 @@ class Shape:
         members: list[Any] = next(self._read(self._sets_as_lists, data), [])
         return members
 
-    @functools.cached_property
+    @Lazy
     def _sets_as_lists(self) -> list[Schema]:
         sets = [member for member in self._members if member["type"] in ("set", "frozenset")]
         return [{"type": "list", "items_schema": each.get("items_schema", _ANY)} for each in sets]

@@ -28,6 +28,7 @@ from .._jobs.options import (
     definition_of,
     job_spec,
 )
+from .._runtime.lazy import Lazy
 from .._runtime.threads import is_async
 from .._values.annotations import annotation_of, signature_of
 from .._values.codec import Message, adapter_for, writer_for
@@ -66,15 +67,15 @@ class Holdfast(Client):
     It can be shared between threads and event loops, and used on both sides of a fork.
     """
 
-    @functools.cached_property
+    @Lazy
     def _handlers(self) -> dict[str, Handler]:
         return {}
 
-    @functools.cached_property
+    @Lazy
     def _workflows(self) -> dict[str, Handler]:
         return {}
 
-    @functools.cached_property
+    @Lazy
     def _schedules(self) -> list[Message]:
         return []
 
