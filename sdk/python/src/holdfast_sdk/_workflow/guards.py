@@ -36,6 +36,8 @@ _EVENTS = {
 }
 # What these packages do for their callers cannot influence a workflow.
 _EXEMPT = {"importlib", "opentelemetry", "sentry_sdk", "logfire", "ddtrace"}
+# An editor brings its own copy of these, so their frames look like those of the application.
+_DEBUGGER = {"pydevd", "_pydevd_bundle"}
 _LOOP_IO = ("add_", "connect_", "create_", "getaddr", "getname", "run_", "sock_", "subprocess_")
 
 
@@ -45,8 +47,12 @@ def _forbid(what: str, advice: str) -> None:
         raise Aborted
 
 
+def _in_debugger() -> bool:
+    return any(lines.package_of(frame) in _DEBUGGER for frame in lines.stack())
+
+
 def _audit(event: str, _: object) -> None:
-    if event in _EVENTS and running():
+    if event in _EVENTS and running() and not _in_debugger():
         libraries = itertools.takewhile(lambda each: not lines.is_application(each), lines.stack())
         if _EXEMPT.isdisjoint(map(lines.package_of, libraries)):
             _forbid(*_EVENTS[event])
