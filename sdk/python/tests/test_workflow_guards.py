@@ -3,8 +3,9 @@
 import threading
 from types import FunctionType
 
+import aiohttp
 import pytest
-from support import eventually
+from support import eventually, failure
 
 
 @pytest.fixture
@@ -34,3 +35,20 @@ def test_a_debugger_may_start_a_thread(app, kind, outcome):
         in_debugger(lambda: threading.Thread().start())
 
     assert outcome(job).error_message is None
+
+
+@pytest.mark.parametrize("timeout", [300, None])
+def test_a_session_around_steps_is_rejected(cluster, app, kind, start, timeout):
+    async def fetch(session) -> int:
+        async with session.get(cluster.urls[0]) as response:
+            return response.status
+
+    @app.workflow(kind)
+    async def job(run, _):
+        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(timeout)) as session:
+            await run.step("fetch", fetch, session, attempts=1)
+
+    error = failure(app, start(job))
+    assert error.code == "invalid_step"
+    assert "inside the step that uses it" in error.message
+    assert f"{__file__}:" in error.message

@@ -71,8 +71,14 @@ def _precede(owner: object, name: str, check: Callable[..., None]) -> None:
     setattr(owner, name, staticmethod(checked) if hasattr(function, "__self__") else checked)
 
 
-def _forbid_io(*_: object) -> None:
+def _forbid_io(loop: Loop, /, *_: object, **__: object) -> None:
     _forbid("I/O", _IN_A_STEP)
+    loop.reject_outsider()
+
+
+def _run_in_executor(loop: Loop, executor: object, func: Any, *args: object) -> object:
+    _forbid_thread()
+    loop.reject_outsider()
 
 
 def _forbid_thread(*_: object) -> None:
@@ -166,7 +172,7 @@ def _patch_python() -> None:
     _silence_replays(logging.Logger)
     for name in vars(asyncio.AbstractEventLoop).keys() - vars(Loop).keys():
         if name.startswith(_LOOP_IO):
-            _precede(Loop, name, _forbid_thread if name == "run_in_executor" else _forbid_io)
+            setattr(Loop, name, _run_in_executor if name == "run_in_executor" else _forbid_io)
     # Python 3.11 has no audit event for it.
     _precede(threading.Thread, "start", lambda _: sys.audit("holdfast.thread"))
     _precede(asyncio.futures, "_chain_future", _check_chain)

@@ -10,7 +10,7 @@ import math
 import sys
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextvars import Context
-from typing import Any
+from typing import Any, NoReturn
 
 from .._runtime.io import log
 from .tasks import Task
@@ -114,6 +114,13 @@ class Loop(asyncio.AbstractEventLoop):
         if when < math.inf:
             heapq.heappush(self._deadlines, (when, next(self._numbers), timer.path))
 
+    def reject_outsider(self) -> NoReturn:
+        """Also raises the message, because the caller may be a step of another job."""
+        violation = "a client that was created in workflow code is used outside it"
+        advice = "create an async client, such as an aiohttp session, inside the step that uses it"
+        self.reject(violation, advice)
+        raise RuntimeError(f"{violation}: {advice}")
+
     # The interface of asyncio.
 
     def time(self) -> float:
@@ -133,6 +140,8 @@ class Loop(asyncio.AbstractEventLoop):
     call_soon_threadsafe = call_soon  # type: ignore[assignment]
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> Timer:  # type: ignore[override]
+        if running() is not self:
+            self.reject_outsider()
         timer = Timer(self.now + delay, callback, args, self, context)
         # Sleeps are counted apart, so that a deploy can put a timeout around one.
         sleeps = getattr(callback, "__name__", "") == "_set_result_unless_cancelled"
