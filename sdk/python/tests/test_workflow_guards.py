@@ -1,10 +1,12 @@
 """Debuggers, loggers and clients in workflow code."""
 
+import logging
 import threading
 from types import FunctionType
 
 import aiohttp
 import pytest
+import structlog
 from support import eventually, failure
 
 
@@ -52,3 +54,16 @@ def test_a_session_around_steps_is_rejected(cluster, app, kind, start, timeout):
     assert error.code == "invalid_step"
     assert "inside the step that uses it" in error.message
     assert f"{__file__}:" in error.message
+
+
+@pytest.mark.parametrize("wrapper", [None, structlog.stdlib.BoundLogger])
+def test_an_awaited_line_of_structlog_is_logged_once(app, kind, outcome, step, caplog, wrapper):
+    log = structlog.wrap_logger(logging.getLogger("shop"), wrapper_class=wrapper)
+
+    @app.workflow(kind)
+    async def job(run, _):
+        await log.awarning("charged")
+        await step(run, "ship")
+
+    assert outcome(job).error_message is None
+    assert caplog.text.count("charged") == 1

@@ -77,8 +77,17 @@ def _forbid_io(loop: Loop, /, *_: object, **__: object) -> None:
 
 
 def _run_in_executor(loop: Loop, executor: object, func: Any, *args: object) -> object:
-    _forbid_thread()
-    loop.reject_outsider()
+    """Runs structlog's async methods like its sync ones.
+
+    They do not yield, or the log level would decide the order of tasks.
+    """
+    if not str(getattr(func, "__module__", "")).startswith("structlog."):
+        _forbid_thread()
+        loop.reject_outsider()
+    # `create_future` would change the numbers, and so the order, of later futures.
+    logged: asyncio.Future[object] = asyncio.Future(loop=loop)
+    logged.set_result(func(*args))
+    return logged
 
 
 def _forbid_thread(*_: object) -> None:
