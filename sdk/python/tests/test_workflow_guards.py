@@ -1,6 +1,8 @@
 """Debuggers, loggers and clients in workflow code."""
 
+import asyncio
 import logging
+import socket
 import threading
 from types import FunctionType
 
@@ -8,6 +10,8 @@ import aiohttp
 import pytest
 import structlog
 from support import eventually, failure
+
+from holdfast_sdk import outside_workflow
 
 
 @pytest.fixture
@@ -67,3 +71,58 @@ def test_an_awaited_line_of_structlog_is_logged_once(app, kind, outcome, step, c
 
     assert outcome(job).error_message is None
     assert caplog.text.count("charged") == 1
+
+
+def test_outside_workflow_exempts_only_its_block(app, kind, outcome):
+    def count(name):
+        with socket.socket(type=socket.SOCK_DGRAM) as client:
+            client.connect(collector.getsockname())
+            client.send(name)
+
+    @app.workflow(kind)
+    async def job(run, _):
+        with outside_workflow():
+            with outside_workflow():
+                count(b"inner")
+            count(b"outer")
+        count(b"rejected")
+
+    with socket.socket(type=socket.SOCK_DGRAM) as collector:
+        collector.bind(("127.0.0.1", 0))
+        collector.settimeout(20)
+        message = outcome(job).error_message
+        assert [collector.recv(16), collector.recv(16)] == [b"inner", b"outer"]
+    assert message.index("run.step") < message.index("outside_workflow()")
+
+
+def test_a_task_from_outside_workflow_outlasts_the_workflow(app, kind, outcome, effects):
+    completed, tasks = threading.Event(), []
+
+    async def flush():
+        effects.append(await asyncio.to_thread(completed.wait, 20))
+
+    @app.workflow(kind)
+    async def job(run, _):
+        if not run.replaying:
+            with outside_workflow():
+                tasks.append(asyncio.create_task(flush()))
+
+    assert outcome(job).error_message is None
+    completed.set()
+    assert eventually(lambda: effects) == [True]
+
+
+@pytest.mark.parametrize("delay", [0, 60, None])
+def test_an_await_in_outside_workflow_is_rejected(app, kind, outcome, step, effects, delay):
+    @app.workflow(kind)
+    async def job(run, _):
+        other = asyncio.create_task(asyncio.sleep(0))
+        with outside_workflow():
+            await (other if delay is None else asyncio.sleep(delay))
+        await step(run, "after")
+
+    found = outcome(job)
+    assert found.error_code == "not_deterministic"
+    assert "outside_workflow() cannot await" in found.error_message
+    assert f"{__file__}:" in found.error_message
+    assert effects == []

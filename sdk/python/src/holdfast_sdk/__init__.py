@@ -24,6 +24,7 @@ from ._jobs.questions import OpenQuestion, Question
 from ._worker.app import Holdfast
 from ._worker.log_handler import LogHandler, quiet_in_replay
 from ._worker.worker import Worker
+from ._workflow.loop import outside_workflow
 
 __all__ = [
     "Backoff",
@@ -61,5 +62,6 @@ __all__ = [
     "SyncRun",
     "Transcript",
     "Worker",
+    "outside_workflow",
     "quiet_in_replay",
 ]

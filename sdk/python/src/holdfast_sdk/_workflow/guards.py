@@ -22,15 +22,16 @@ from .workflow import Aborted, position
 
 _IN_A_STEP = "move it into a function, and call that with run.step"
 _IN_A_THREAD = "pass the sync function to run.step, which runs it in a thread"
+_OR_OUTSIDE = ". For logs and metrics only, use outside_workflow(), which runs in every replay"
 _EVENTS = {
-    "socket.connect": ("a network connection", _IN_A_STEP),
-    "socket.getaddrinfo": ("a network connection", _IN_A_STEP),
-    "http.client.send": ("an HTTP request", _IN_A_STEP),
+    "socket.connect": ("a network connection", _IN_A_STEP + _OR_OUTSIDE),
+    "socket.getaddrinfo": ("a network connection", _IN_A_STEP + _OR_OUTSIDE),
+    "http.client.send": ("an HTTP request", _IN_A_STEP + _OR_OUTSIDE),
     "sqlite3.connect": ("a database connection", _IN_A_STEP),
     "subprocess.Popen": ("a subprocess", _IN_A_STEP),
     "os.system": ("a subprocess", _IN_A_STEP),
     "time.sleep": ("time.sleep", "await asyncio.sleep, which is durable"),
-    "holdfast.thread": ("a thread", _IN_A_THREAD),
+    "holdfast.thread": ("a thread", _IN_A_THREAD + _OR_OUTSIDE),
     "holdfast.query": ("a database query", _IN_A_STEP),
     "holdfast.request": ("a call to the cluster", f"use run.spawn, or {_IN_A_STEP}"),
 }

@@ -18,6 +18,10 @@ from .tasks import Task
 MAX_ROUNDS = 10_000
 SLEEP = "work.sleep"
 TIMEOUT = "work.timeout"
+_AWAITS_OUTSIDE = (
+    "code in outside_workflow() cannot await, or wake the workflow",
+    "move that out of the block, or into a step",
+)
 
 
 class _Future(asyncio.Future[Any]):
@@ -47,6 +51,8 @@ class Loop(asyncio.AbstractEventLoop):
         self.rounds = 0
         self.in_turn = False
         self.closed = False
+        self.is_outside = False
+        """The current callback is in an `outside` block."""
         self.outer = asyncio.get_running_loop()
         self.task_numbers = itertools.count()
         self.tasks: dict[Task, None] = {}
@@ -88,8 +94,18 @@ class Loop(asyncio.AbstractEventLoop):
             for handle in batch:
                 if not handle.cancelled():
                     handle._run()
+                if self.is_outside:
+                    self._recover_from_await()
             if self._ready and all(map(_only_polls, itertools.chain(self._ready, batch))):
                 return
+
+    def _recover_from_await(self) -> None:
+        """A task has yielded in an `outside` block, which would now extend to the other tasks."""
+        self.is_outside = False
+        asyncio._set_running_loop(self)
+        if task := asyncio.current_task(self):  # since Python 3.14, it could not leave by itself
+            asyncio._leave_task(self, task)
+        self.reject(*_AWAITS_OUTSIDE)
 
     def next_timer(self) -> tuple[int, str]:
         """Returns the deadline in milliseconds and the path of the earliest timer, or zeros."""
@@ -130,6 +146,9 @@ class Loop(asyncio.AbstractEventLoop):
         handle = asyncio.Handle(callback, args, self, context)
         if asyncio._get_running_loop() is self:
             self._ready.append(handle)
+        elif self.is_outside:
+            self.reject(*_AWAITS_OUTSIDE)
+            self._ready.append(handle)  # or its task could not be unwound
         else:  # it must not raise, because the caller may be another job
             self.reject(
                 "a step, thread or other job has woken the workflow",
@@ -209,9 +228,21 @@ def outside() -> Iterator[None]:
     """Exempts code that cannot influence the workflow, such as a log handler, from its rules."""
     loop = running()
     if loop:
+        loop.is_outside = True
         asyncio._set_running_loop(loop.outer)
     try:
         yield
     finally:
-        if loop:
+        if loop and loop.is_outside:
+            loop.is_outside = False
             asyncio._set_running_loop(loop)
+
+
+def outside_workflow() -> contextlib.AbstractContextManager[None]:
+    """Lets a block of workflow code use I/O and threads, for logs and metrics only.
+
+    The block runs in every replay, so put any other effect in a step. It cannot await, and the
+    workflow must not depend on its results or errors. A task that it creates runs on the worker's
+    event loop. Outside of workflow code, this has no effect.
+    """
+    return outside()
