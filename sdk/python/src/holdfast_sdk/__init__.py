@@ -1,5 +1,6 @@
 """Durable background jobs on Holdfast, with retries, cron schedules and checkpointed steps."""
 
+from . import _pickles
 from ._client.client import Submission, SyncClient
 from ._client.limits import LimitStatus, Pause
 from ._client.listing import QueueStatus
@@ -65,3 +66,5 @@ __all__ = [
     "outside_workflow",
     "quiet_in_replay",
 ]
+
+_pickles.register_former_modules()

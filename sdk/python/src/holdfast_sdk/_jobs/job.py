@@ -95,6 +95,10 @@ class Job(Generic[Out]):
     failure_of: str | None = None
     """The ID of the job whose failure this one handles."""
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """A pickle of 0.3.0 lacks these fields, whose defaults are not attributes of the class."""
+        vars(self).update({"usage": {}, "tree_usage": {}, **state})
+
 
 @dataclass(frozen=True)
 class FailedJob(Generic[In]):
