@@ -18,7 +18,17 @@ T = TypeVar("T")
 class Request(BaseModel):
     source: Any
     page: int = 0
-    _connection: Any = None
+
+
+class Api(BaseModel):
+    key: SecretStr
+    _token: str | None = None
+
+
+@dataclass
+class Store:
+    root: Path
+    _connection = None
 
 
 @dataclass
@@ -69,11 +79,22 @@ def test_an_immutable_field_is_data_only_for_copying(source):
         assert digest_of((copied,)) == digest_of((object(),))
 
 
-@pytest.mark.parametrize("record_class", [Request, Query])
+@pytest.mark.parametrize("client", [Api(key="key"), Store(Path("orders")), Query(Api(key="key"))])
+def test_a_client_with_private_state_is_passed_as_it_is(client):
+    assert copy_of((client,))[0] is client
+
+
 @pytest.mark.parametrize("cyclic", [False, True])
-def test_a_client_with_a_secret_is_passed_as_it_is(record_class, cyclic):
-    client, batch = record_class(source=SecretStr("key")), [1]
-    client._connection = client if cyclic else object()
+def test_a_client_with_a_connection_is_passed_as_it_is(cyclic):
+    client, batch = Query(SecretStr("key")), [1]
+    client.connection = client if cyclic else object()
     passed_client, passed_batch = copy_of((client, batch))
     assert passed_client is client
     assert passed_batch is not batch
+
+
+def test_a_set_of_paths_that_changes_after_the_call_keeps_its_released_digest():
+    seen = {Path("a")}
+    args = copy_of((seen,))
+    seen.add(Path("b"))
+    assert digest_of(args) == digest_of(({object(), object()},))

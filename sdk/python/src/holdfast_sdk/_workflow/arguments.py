@@ -118,6 +118,8 @@ def _copy(value: Any) -> Any:
     _describe(value, others)
     if not others:
         return copy.deepcopy(value)
+    if others[0] is not value:  # a collection, whose copy could have another digest than in 0.5.0
+        return value
     with suppress(Exception):  # a cycle, for example, must not leave the other arguments uncopied
         leaves = {id(leaf): leaf for leaf in _leaves_of(value)}
         if all(map(_is_immutable, leaves.values())):
@@ -130,10 +132,23 @@ def _leaves_of(value: object) -> Iterator[object]:
     if isinstance(value, list | tuple | dict | set | frozenset):
         for item in value.items() if isinstance(value, dict) else value:
             yield from _leaves_of(item)
-    elif isinstance(value, BaseModel) or dataclasses.is_dataclass(type(value)):
+    elif _is_plain_record(value):
         yield from _leaves_of(object.__getstate__(value))
     else:
         yield value
+
+
+def _is_plain_record(value: Any) -> bool:
+    """One with private attributes may be a client that has yet to connect or log in."""
+    if isinstance(value, BaseModel):
+        names = list(value.__private_attributes__)
+    elif dataclasses.is_dataclass(type(value)):
+        names = [field.name for field in dataclasses.fields(value)]
+        names += [name for name, default in vars(type(value)).items() if default is None]
+    else:
+        return False
+    names += getattr(value, "__dict__", ())
+    return not any(name.startswith("_") and not name.endswith("__") for name in names)
 
 
 def _is_immutable(value: object) -> bool:
