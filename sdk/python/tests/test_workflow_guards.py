@@ -112,13 +112,19 @@ def test_a_task_from_outside_workflow_outlasts_the_workflow(app, kind, outcome, 
     assert eventually(lambda: effects) == [True]
 
 
-@pytest.mark.parametrize("delay", [0, 60, None])
-def test_an_await_in_outside_workflow_is_rejected(app, kind, outcome, step, effects, delay):
+@pytest.mark.parametrize("name", ["yield", "sleep", "task", "step"])
+def test_an_await_in_outside_workflow_is_rejected(app, kind, outcome, step, effects, name):
     @app.workflow(kind)
     async def job(run, _):
         other = asyncio.create_task(asyncio.sleep(0))
+        waits = {
+            "yield": lambda: asyncio.sleep(0),
+            "sleep": lambda: asyncio.sleep(60),
+            "task": lambda: other,
+            "step": lambda: step(run, "inside"),
+        }
         with outside_workflow():
-            await (other if delay is None else asyncio.sleep(delay))
+            await waits[name]()
         await step(run, "after")
 
     found = outcome(job)

@@ -18,8 +18,8 @@ from .tasks import Task
 MAX_ROUNDS = 10_000
 SLEEP = "work.sleep"
 TIMEOUT = "work.timeout"
-_AWAITS_OUTSIDE = (
-    "code in outside_workflow() cannot await, or wake the workflow",
+AWAITS_OUTSIDE = (
+    "code in outside_workflow() cannot await, make a call or wake the workflow",
     "move that out of the block, or into a step",
 )
 
@@ -105,7 +105,7 @@ class Loop(asyncio.AbstractEventLoop):
         asyncio._set_running_loop(self)
         if task := asyncio.current_task(self):  # since Python 3.14, it could not leave by itself
             asyncio._leave_task(self, task)
-        self.reject(*_AWAITS_OUTSIDE)
+        self.reject(*AWAITS_OUTSIDE)
 
     def next_timer(self) -> tuple[int, str]:
         """Returns the deadline in milliseconds and the path of the earliest timer, or zeros."""
@@ -147,7 +147,7 @@ class Loop(asyncio.AbstractEventLoop):
         if asyncio._get_running_loop() is self:
             self._ready.append(handle)
         elif self.is_outside:
-            self.reject(*_AWAITS_OUTSIDE)
+            self.reject(*AWAITS_OUTSIDE)
             self._ready.append(handle)  # or its task could not be unwound
         else:  # it must not raise, because the caller may be another job
             self.reject(
