@@ -25,7 +25,7 @@ from . import lines
 from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
-from .loop import SLEEP, Loop, running
+from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
 
 _MAX_CANCELS = 100
 
@@ -249,6 +249,9 @@ class Workflow:
     def locate(self, name: str) -> Position:
         """Returns the position of workflow code, and rejects any other caller."""
         where = position.get()
+        if self.loop.is_outside and where and not where.step:
+            self.reject(*AWAITS_OUTSIDE)
+            raise Aborted
         if running() is not self.loop:
             advice = "make the call in the workflow, where run.scope groups calls"
             # A caller without a context is a thread or listener that a step has started.
