@@ -63,6 +63,20 @@ test("a replaced fetch gets each call in its caller's context, unless the option
   assert.deepEqual(seen, ["a", "b", undefined]);
 });
 
+test("a framework's fetch is told not to cache", async (t) => {
+  const { mock } = t.mock.method(globalThis, "fetch");
+  await new Holdfast({ nodes: [node()], env: {} }).submit("any");
+  assert.equal(new Request(node(), mock.calls[0]?.arguments[1]).cache, "no-store");
+});
+
+test("the error with which Next.js ends prerendering is neither retried nor wrapped", async (t) => {
+  const thrown = Object.assign(new Error("dynamic route"), { digest: "DYNAMIC_SERVER_USAGE" });
+  const { mock } = t.mock.method(globalThis, "fetch", () => Promise.reject(thrown));
+  const app = new Holdfast({ nodes: [node()], env: {}, retryForMs: 100 });
+  await assert.rejects(app.get("any"), (error) => error === thrown);
+  assert.equal(mock.callCount(), 1);
+});
+
 test("node:http asks for uncompressed responses", async (t) => {
   const encodings: unknown[] = [];
   const url = await proxy(t, node(), ({ headers, forward }) => {

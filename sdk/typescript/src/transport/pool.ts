@@ -98,7 +98,9 @@ function readBytes(response: http.IncomingMessage): Promise<Buffer> {
 }
 
 async function sendWithFetch(url: string, sent: Request): Promise<Reply> {
-  const response = await fetch(url, { ...sent, redirect: "manual" });
+  // By default, Next.js 14 caches even the responses to POST requests.
+  const options = { ...sent, redirect: "manual", cache: "no-store" } as const;
+  const response = await fetch(url, options);
   const body = async () => Buffer.from(await response.arrayBuffer());
   return { status: response.status, answer: response.headers.get("holdfast-answer"), body };
 }

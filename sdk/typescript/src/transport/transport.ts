@@ -129,6 +129,7 @@ export class Transport {
       return read(bytes);
     } catch (cause) {
       signal?.throwIfAborted();
+      if (endsPrerendering(cause)) throw cause;
       const why = controller.signal.aborted ? `timed out after ${timeoutMs} ms` : describe(cause);
       const error =
         cause instanceof HoldfastError
@@ -148,6 +149,12 @@ export class Transport {
       signal?.removeEventListener("abort", abort);
     }
   }
+}
+
+/** Next.js throws these from an uncached fetch, and must get them back to render the route on demand instead. */
+function endsPrerendering(error: unknown): boolean {
+  const digest = (error as { digest?: unknown } | undefined)?.digest;
+  return digest === "DYNAMIC_SERVER_USAGE" || digest === "HANGING_PROMISE_REJECTION";
 }
 
 export function copyError(error: HoldfastError, definite = error.definite): HoldfastError {
