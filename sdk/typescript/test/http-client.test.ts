@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import http from "node:http";
+import https from "node:https";
 import { test, type TestContext } from "node:test";
 import { type ConnectionOptions, Holdfast } from "holdfast-sdk";
 import { Fixture, proxy, sharedNode } from "./helpers.js";
@@ -61,6 +64,44 @@ test("a replaced fetch gets each call in its caller's context, unless the option
     await Promise.all(["a", "b"].map((tenant) => tenants.run(tenant, () => app.submit("any"))));
   }
   assert.deepEqual(seen, ["a", "b", undefined]);
+});
+
+test("a patched node:http gets no requests, unless the option says otherwise", async (t) => {
+  for (const scheme of [http, https]) {
+    const { mock } = t.mock.method(scheme, "request");
+    assert.equal(await clientOf(t), "fetch");
+    assert.equal(await clientOf(t, { httpClient: "node:http" }), "node:http");
+    mock.restore();
+  }
+  assert.equal(await clientOf(t), "node:http");
+});
+
+for (const [channel, tls] of [
+  ["undici:request:create", undefined],
+  ["http.client.request.start", {}],
+] as const) {
+  test(`a tracer on ${channel} sees each call in its caller's context`, async (t) => {
+    const spans = new AsyncLocalStorage<string>();
+    const parents = new Set<unknown>();
+    const trace = () => parents.add(spans.getStore());
+    subscribe(channel, trace);
+    t.after(() => unsubscribe(channel, trace));
+    // The node rejects the TLS handshake, but by then the request has been traced.
+    const url = tls ? node().replace("http:", "https:") : node();
+    const app = new Holdfast({ nodes: [url], env: {}, tls, retryForMs: 0 });
+    await Promise.allSettled([
+      ...["a", "b"].map((span) => spans.run(span, () => app.submit("any"))),
+      ...["c", "d"].map((span) => spans.run(span, () => app.wait("missing"))),
+    ]);
+    assert.deepEqual(parents, new Set(["a", "b", "c", "d"]));
+  });
+}
+
+test("a replaced fetch gets the same long poll at any time", async (t) => {
+  const { mock } = t.mock.method(globalThis, "fetch");
+  t.mock.method(performance, "now", () => 7250);
+  await assert.rejects(new Holdfast({ nodes: [node()], env: {} }).wait("missing"), { code: "NotFound" });
+  assert.equal(mock.calls[0]?.arguments[1]?.body, '{"job_id":"missing","wait_ms":25000}');
 });
 
 test("a framework's fetch is told not to cache", async (t) => {

@@ -19,8 +19,8 @@ export interface ConnectionOptions {
   /** How long a call keeps trying while the cluster is unavailable. The default is 30 seconds. */
   retryForMs?: number;
   /**
-   * What sends the requests. On Node.js, the default is the faster `node:http`, unless `fetch` or its dispatcher has
-   * been replaced or a proxy is set. `fetch` excludes `tls`.
+   * What sends the requests. On Node.js, the default is the faster `node:http`, unless either client is patched or
+   * traced, or a proxy is set. With this option, even traced calls share requests. `fetch` excludes `tls`.
    */
   httpClient?: "fetch" | "node:http";
   /** Where the defaults come from, instead of `process.env`. */

@@ -1,11 +1,20 @@
-// Tells whether the application has customized fetch, as mocks, tracers and proxies do. When in doubt, it has.
+// Tells whether the application has customized fetch or node:http, as mocks, tracers and proxies do. When in
+// doubt, it has. They can be installed at any time, so no result is cached.
+import { hasSubscribers } from "node:diagnostics_channel";
+import http from "node:http";
+import https from "node:https";
 import { runtime } from "../runtime/runtime.js";
 
 const dispatcherKey = Symbol.for("undici.globalDispatcher.2");
 const legacyDispatcherKey = Symbol.for("undici.globalDispatcher.1");
 const proxyVariables = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"];
-/** A replacement may precede the import of the SDK, so only the source identifies Node's function. */
-const nativeSource = /internal\/deps\/undici|lazyUndici\(\)/;
+/** A replacement may precede the import of the SDK, so only the source identifies the runtime's function. */
+const nodeFetchSource = /internal\/deps\/undici|lazyUndici\(\)/;
+const bunFetchSource = /^function fetch\(\) \{\s+\[native code\]/;
+const requestSource = /^function request\(.*return (new |ReflectConstruct\()ClientRequest\b/s;
+/** A tracer that subscribes to these need not replace any function. */
+const fetchChannels = ["undici:request:create", "undici:request:headers"];
+const httpChannels = ["http.client.request.created", "http.client.request.start", "http.client.response.finish"];
 
 /** The function behind each wrapper that the workflow guards have put around fetch. */
 export const guardedFetches = new WeakMap<object, unknown>();
@@ -14,17 +23,29 @@ export function hasProxy(): boolean {
   return proxyVariables.some((name) => process.env[name]);
 }
 
-/** Reports whether a request through node:http would bypass nothing that the application has installed. */
+/** Reports whether nothing intercepts or traces node:http and node:https. Only Node.js is checked. */
+export function isNativeHttp(): boolean {
+  if (runtime !== "Node.js") return true;
+  if (httpChannels.some(hasSubscribers)) return false;
+  return hasSource(http.request, requestSource) && hasSource(https.request, requestSource);
+}
+
+/** Reports whether nothing intercepts or traces fetch. Deno is not checked. */
 export function isNativeFetch(): boolean {
-  if (runtime !== "Node.js") return false;
+  if (runtime === "Deno") return true;
   const original: unknown = guardedFetches.get(globalThis.fetch) ?? globalThis.fetch;
-  if (typeof original !== "function" || !nativeSource.test(Function.prototype.toString.call(original))) return false;
+  if (runtime === "Bun") return hasSource(original, bunFetchSource) && !("mock" in fetch);
+  if (!hasSource(original, nodeFetchSource) || fetchChannels.some(hasSubscribers)) return false;
   // Node creates its dispatcher on the first use of fetch.
   const dispatcher = Reflect.get(globalThis, dispatcherKey) as object | undefined;
   const legacy = Reflect.get(globalThis, legacyDispatcherKey) as object | undefined;
   if (dispatcher && !isDefaultAgent(dispatcher)) return false;
   // undici 8, as in Node.js 26, puts a wrapper of that dispatcher under the key that older versions use.
   return legacy === undefined || isUnmodified(legacy, "Dispatcher1Wrapper") || isDefaultAgent(legacy);
+}
+
+function hasSource(value: unknown, source: RegExp): boolean {
+  return typeof value === "function" && source.test(Function.prototype.toString.call(value));
 }
 
 function isUnmodified(dispatcher: object, className: string): boolean {

@@ -4,9 +4,10 @@ import https from "node:https";
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import { handled } from "../runtime/aborts.js";
+import { runtime } from "../runtime/runtime.js";
 import { neutralContext } from "../runtime/timers.js";
 import type { Connection } from "./connection.js";
-import { hasProxy, isNativeFetch } from "./native-fetch.js";
+import { hasProxy, isNativeFetch, isNativeHttp } from "./native-fetch.js";
 
 /** Limits the handshakes that a cluster without a leader has to serve. */
 const reconnectIntervalMs = 1000;
@@ -36,12 +37,12 @@ export class Pool {
   #toClose = 0;
 
   constructor({ httpClient }: Connection) {
-    this.#httpClient = httpClient ?? (hasProxy() ? "fetch" : undefined);
+    this.#httpClient = httpClient ?? (runtime !== "Node.js" || hasProxy() ? "fetch" : undefined);
   }
 
   send(url: string, sent: Request, secureContext: SecureContext | undefined): Promise<Reply> {
     // fetch takes several times the CPU time, and accepts neither a CA nor a client certificate.
-    if (secureContext || (this.#httpClient ? this.#httpClient === "node:http" : isNativeFetch()))
+    if (secureContext || (this.#httpClient ? this.#httpClient === "node:http" : isNativeFetch() && isNativeHttp()))
       return this.#sendWithAgent(url, sent, secureContext);
     if (this.#toClose === 0) return sendWithFetch(url, sent);
     this.#toClose--;

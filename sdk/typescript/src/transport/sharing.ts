@@ -1,14 +1,13 @@
 // Lets concurrent submits, and concurrent awaits, share a request. A shared request is one try within each
 // caller's own retry loop, so every caller keeps its signal, its deadline and its `definite`.
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-import { runtime } from "../runtime/runtime.js";
 import { neutralContext } from "../runtime/timers.js";
 import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 import { Encoded, maxInlineBytes, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import type { Connection } from "./connection.js";
-import { isNativeFetch } from "./native-fetch.js";
+import { isNativeFetch, isNativeHttp } from "./native-fetch.js";
 import { copyError, errorOf, isTransient, requestGuard, requestTimeoutMs, type Transport } from "./transport.js";
 
 /** Short enough for the idle timeouts of common proxies. */
@@ -68,10 +67,11 @@ interface Caller {
 
 type SendAlone = (tries: number, freeSlot?: () => void) => Promise<wire.JobOutcome>;
 
-/** A mock or wrapper of fetch may expect a request for each call, in the async context of its caller. */
+/** A mock or tracer may expect a request for each call, in the async context of its caller. */
 function mayShare({ checking, httpClient, tls }: Connection): boolean {
-  const intercepted = runtime === "Node.js" && !httpClient && !tls && !isNativeFetch();
-  return !checking && !intercepted;
+  if (checking) return false;
+  if (httpClient) return true;
+  return tls ? isNativeHttp() : isNativeFetch();
 }
 
 class Batcher {
@@ -225,7 +225,9 @@ export class Sharing {
   /** Makes one long poll, and returns the job if it has finished. */
   async poll(id: string, signal: AbortSignal | undefined): Promise<wire.Job | undefined> {
     const { job } = await this.#awaits.call(new Encoded(stringify(id)), signal, async () => {
-      const request = { job_id: id, wait_ms: alignedPollMs() };
+      // A mock may compare the request with a recorded one.
+      const waitMs = mayShare(this.transport.connection) ? alignedPollMs() : longPollMs;
+      const request = { job_id: id, wait_ms: waitMs };
       return { job: await this.transport.send<wire.Job>("AwaitJob", request, requestTimeoutMs + longPollMs, signal) };
     });
     return job?.state === "running" ? undefined : job;
