@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { execFile } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import http from "node:http";
 import https from "node:https";
 import { test, type TestContext } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { type ConnectionOptions, Holdfast } from "holdfast-sdk";
 import { Fixture, proxy, sharedNode } from "./helpers.js";
 
@@ -151,4 +154,11 @@ test("a proxy in the environment leaves the requests to fetch", async (t) => {
 test("httpClient is checked", async (t) => {
   await assert.rejects(clientOf(t, { httpClient: "curl" as never }), /must be "fetch" or "node:http"/);
   await assert.rejects(clientOf(t, { httpClient: "fetch", tls: {} }), /cannot use TLS files/);
+});
+
+test("an SDK that is loaded under fake timers submits jobs, and runs them once the timers are restored", async () => {
+  const program = fileURLToPath(new URL("fake-timers-program.js", import.meta.url));
+  const options = { env: { HOLDFAST_HTTP: node() }, timeout: 60_000, killSignal: "SIGKILL" } as const;
+  const { stdout } = await promisify(execFile)(process.execPath, [program], options);
+  assert.equal(stdout, "2,4");
 });

@@ -1,5 +1,5 @@
 import { uptime } from "node:os";
-import { clearInterval, setInterval } from "node:timers";
+import { clearInterval, setInterval } from "./real-timers.js";
 import { runtime } from "./runtime.js";
 
 /** The longest delay that setTimeout accepts. It treats a longer one as 1 ms. */

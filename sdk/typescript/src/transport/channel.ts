@@ -1,6 +1,6 @@
 // The messages between a worker and its thread. The thread makes all of the worker's calls, so that no
 // handler can delay them by blocking the event loop.
-import { setImmediate } from "node:timers";
+import { setImmediate } from "../runtime/real-timers.js";
 import type { Cell } from "../runtime/time.js";
 import type { HoldfastError } from "../values/errors.js";
 import type * as wire from "../values/wire.js";

@@ -1,6 +1,6 @@
 // Lets concurrent submits, and concurrent awaits, share a request. A shared request is one try within each
 // caller's own retry loop, so every caller keeps its signal, its deadline and its `definite`.
-import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { clearTimeout, hasRealTimers, setImmediate, setTimeout } from "../runtime/real-timers.js";
 import { neutralContext } from "../runtime/timers.js";
 import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
@@ -18,9 +18,6 @@ const stalledMs = 100;
 const pauseMs = 60_000;
 /** Later tries go alone, in case the shared request itself causes the failure. */
 const maxSharedTries = 3;
-
-/** A test that fakes timers must not stop its submissions. */
-const timers = { clearTimeout, setImmediate, setTimeout };
 
 /** Polls end on whole seconds, so waits that began apart share their next one. */
 function alignedPollMs(): number {
@@ -69,7 +66,7 @@ type SendAlone = (tries: number, freeSlot?: () => void) => Promise<wire.JobOutco
 
 /** A mock or tracer may expect a request for each call, in the async context of its caller. */
 function mayShare({ checking, httpClient, tls }: Connection): boolean {
-  if (checking) return false;
+  if (checking || !hasRealTimers) return false;
   if (httpClient) return true;
   return tls ? isNativeHttp() : isNativeFetch();
 }
@@ -132,7 +129,7 @@ class Batcher {
   #schedule(): void {
     if (this.#scheduled || this.#queue.size === 0) return;
     this.#scheduled = true;
-    neutralContext.runInAsyncScope(() => timers.setImmediate(() => this.#flush()));
+    neutralContext.runInAsyncScope(() => setImmediate(() => this.#flush()));
   }
 
   #flush(): void {
@@ -163,10 +160,10 @@ class Batcher {
     const free = () => {
       if (held) this.#inFlight--;
       held = false;
-      timers.clearTimeout(timer);
+      clearTimeout(timer);
       this.#schedule();
     };
-    const timer = timers.setTimeout(free, stalledMs);
+    const timer = setTimeout(free, stalledMs);
     this.#inFlight++;
     return free;
   }
