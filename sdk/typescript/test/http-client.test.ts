@@ -113,12 +113,15 @@ test("a framework's fetch is told not to cache", async (t) => {
   assert.equal(new Request(node(), mock.calls[0]?.arguments[1]).cache, "no-store");
 });
 
-test("the error with which Next.js ends prerendering is neither retried nor wrapped", async (t) => {
-  const thrown = Object.assign(new Error("dynamic route"), { digest: "DYNAMIC_SERVER_USAGE" });
-  const { mock } = t.mock.method(globalThis, "fetch", () => Promise.reject(thrown));
+test("the errors with which Next.js ends prerendering are neither retried nor wrapped", async (t) => {
   const app = new Holdfast({ nodes: [node()], env: {}, retryForMs: 100 });
-  await assert.rejects(app.get("any"), (error) => error === thrown);
-  assert.equal(mock.callCount(), 1);
+  for (const mark of [{ digest: "DYNAMIC_SERVER_USAGE" }, { $$typeof: Symbol.for("react.postpone") }]) {
+    const thrown = Object.assign(new Error("dynamic route"), mark);
+    const { mock } = t.mock.method(globalThis, "fetch", () => Promise.reject(thrown));
+    await assert.rejects(app.get("any"), (error) => error === thrown);
+    assert.equal(mock.callCount(), 1);
+    mock.restore();
+  }
 });
 
 test("node:http asks for uncompressed responses", async (t) => {

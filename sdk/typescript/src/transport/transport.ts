@@ -153,7 +153,8 @@ export class Transport {
 
 /** Next.js throws these from an uncached fetch, and must get them back to render the route on demand instead. */
 function endsPrerendering(error: unknown): boolean {
-  const digest = (error as { digest?: unknown } | undefined)?.digest;
+  const { digest, $$typeof } = Object(error) as Record<string, unknown>;
+  if ($$typeof === Symbol.for("react.postpone")) return true;
   return digest === "DYNAMIC_SERVER_USAGE" || digest === "HANGING_PROMISE_REJECTION";
 }
 
