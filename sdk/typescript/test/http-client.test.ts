@@ -79,19 +79,21 @@ test("a patched node:http gets no requests, unless the option says otherwise", a
   assert.equal(await clientOf(t), "node:http");
 });
 
-for (const [channel, tls] of [
-  ["undici:request:create", undefined],
-  ["http.client.request.start", {}],
+for (const [client, channel, options] of [
+  ["by default", "undici:request:create", {}],
+  ["with fetch", "undici:request:create", { httpClient: "fetch" }],
+  ["with node:http", "http.client.request.start", { httpClient: "node:http" }],
+  ["with TLS", "http.client.request.start", { tls: {} }],
 ] as const) {
-  test(`a tracer on ${channel} sees each call in its caller's context`, async (t) => {
+  test(`a tracer sees each call in its caller's context ${client}`, async (t) => {
     const spans = new AsyncLocalStorage<string>();
     const parents = new Set<unknown>();
     const trace = () => parents.add(spans.getStore());
     subscribe(channel, trace);
     t.after(() => unsubscribe(channel, trace));
     // The node rejects the TLS handshake, but by then the request has been traced.
-    const url = tls ? node().replace("http:", "https:") : node();
-    const app = new Holdfast({ nodes: [url], env: {}, tls, retryForMs: 0 });
+    const url = "tls" in options ? node().replace("http:", "https:") : node();
+    const app = new Holdfast({ nodes: [url], env: {}, retryForMs: 0, ...options });
     await Promise.allSettled([
       ...["a", "b"].map((span) => spans.run(span, () => app.submit("any"))),
       ...["c", "d"].map((span) => spans.run(span, () => app.wait("missing"))),

@@ -20,7 +20,7 @@ export interface ConnectionOptions {
   retryForMs?: number;
   /**
    * What sends the requests. On Node.js, the default is the faster `node:http`, unless either client is patched or
-   * traced, or a proxy is set. With this option, even traced calls share requests. `fetch` excludes `tls`.
+   * traced, or a proxy is set. `fetch` excludes `tls`.
    */
   httpClient?: "fetch" | "node:http";
   /** Where the defaults come from, instead of `process.env`. */

@@ -30,12 +30,16 @@ export function isNativeHttp(): boolean {
   return hasSource(http.request, requestSource) && hasSource(https.request, requestSource);
 }
 
+export function isFetchTraced(): boolean {
+  return fetchChannels.some(hasSubscribers);
+}
+
 /** Reports whether nothing intercepts or traces fetch. Deno is not checked. */
 export function isNativeFetch(): boolean {
   if (runtime === "Deno") return true;
   const original: unknown = guardedFetches.get(globalThis.fetch) ?? globalThis.fetch;
   if (runtime === "Bun") return hasSource(original, bunFetchSource) && !("mock" in fetch);
-  if (!hasSource(original, nodeFetchSource) || fetchChannels.some(hasSubscribers)) return false;
+  if (!hasSource(original, nodeFetchSource) || isFetchTraced()) return false;
   // Node creates its dispatcher on the first use of fetch.
   const dispatcher = Reflect.get(globalThis, dispatcherKey) as object | undefined;
   const legacy = Reflect.get(globalThis, legacyDispatcherKey) as object | undefined;

@@ -7,7 +7,7 @@ import { HoldfastError } from "../values/errors.js";
 import { Encoded, maxInlineBytes, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import type { Connection } from "./connection.js";
-import { isNativeFetch, isNativeHttp } from "./native-fetch.js";
+import { isFetchTraced, isNativeFetch, isNativeHttp } from "./native-fetch.js";
 import { copyError, errorOf, isTransient, requestGuard, requestTimeoutMs, type Transport } from "./transport.js";
 
 /** Short enough for the idle timeouts of common proxies. */
@@ -67,8 +67,8 @@ type SendAlone = (tries: number, freeSlot?: () => void) => Promise<wire.JobOutco
 /** A mock or tracer may expect a request for each call, in the async context of its caller. */
 function mayShare({ checking, httpClient, tls }: Connection): boolean {
   if (checking || !hasRealTimers) return false;
-  if (httpClient) return true;
-  return tls ? isNativeHttp() : isNativeFetch();
+  if (tls || httpClient === "node:http") return isNativeHttp();
+  return httpClient === "fetch" ? !isFetchTraced() : isNativeFetch();
 }
 
 class Batcher {
