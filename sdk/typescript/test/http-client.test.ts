@@ -167,3 +167,13 @@ test("an SDK that is loaded under fake timers submits jobs, and runs them once t
   const { stdout } = await promisify(execFile)(process.execPath, [program], options);
   assert.equal(stdout, "2,4");
 });
+
+test("advancing fake time ends a request that hangs", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  t.mock.method(globalThis, "fetch", () => {
+    for (let ms = 0; ms < 5000; ms++) t.mock.timers.tick(1);
+    return Promise.reject(new Error("aborted"));
+  });
+  const app = new Holdfast({ nodes: [node()], env: {}, retryForMs: 0 });
+  await assert.rejects(app.get("any"), /timed out after 5000 ms/);
+});

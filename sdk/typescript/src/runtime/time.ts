@@ -1,5 +1,5 @@
 import { uptime } from "node:os";
-import { clearInterval, setInterval } from "./real-timers.js";
+import { canceler } from "./real-timers.js";
 import { runtime } from "./runtime.js";
 
 /** The longest delay that setTimeout accepts. It treats a longer one as 1 ms. */
@@ -50,13 +50,14 @@ export function retryDelay(tries: number, atLeastMs = 0): number {
  */
 export function patientTimeout(ms: number, expire: () => void): () => void {
   let slices = 8;
+  // The timer is the global one, so that a test can advance it.
   const timer = setInterval(
     () => {
       if (--slices === 0) expire();
     },
     Math.min(ms / slices, maxTimerMs),
   );
-  return () => clearInterval(timer);
+  return canceler(timer, "clearInterval");
 }
 
 /** A number in shared memory. */
