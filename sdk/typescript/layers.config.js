@@ -63,6 +63,8 @@ export default {
     { name: "loads-leasing", from: { pathNot: "^src/leasing/" }, to: { path: "^src/leasing/" } },
     // The SDK has to load without this optional package, which needs Node 22.
     { name: "loads-ai", from: { pathNot: "^src/(ai\\.ts$|agents/)" }, to: { path: "node_modules/ai/" } },
+    // An import of node:timers keeps the fakes that a test has installed before it.
+    { name: "loads-timers", from: { pathNot: "^src/runtime/" }, to: { path: "^(node:)?timers$" } },
     ...directoryRules,
     ...engineRules,
   ].map((rule) => ({ ...rule, severity: "error" })),

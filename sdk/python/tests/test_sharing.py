@@ -2,11 +2,14 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import socketserver
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
+import aiohttp
 import pytest
 from support import error, eventually, proxy, running
 
@@ -93,6 +96,20 @@ def test_a_burst_of_executes_wakes_the_io_thread_after_its_last_call(app, double
     monkeypatch.setattr(thread, "_wake", record_wake)
     assert asyncio.run(burst()) == [0, 2, 4]
     assert events[:4] == ["call", "call", "call", "wake"]
+
+
+@pytest.mark.parametrize("target", [(time, "monotonic"), (aiohttp.ClientSession, "_request")])
+def test_calls_go_alone_under_a_mock(behind, requests, kind, monkeypatch, target):
+    original = getattr(*target)
+
+    @functools.wraps(original)
+    def mock(*args, **kwargs):
+        return original(*args, **kwargs)
+
+    monkeypatch.setattr(*target, mock)
+    app = behind()
+    together(app.submit(kind, 1), app.submit(kind, 2))
+    assert sizes(requests) == [1, 1]
 
 
 def test_a_submit_gets_the_error_that_it_would_get_alone(behind, requests, kind):

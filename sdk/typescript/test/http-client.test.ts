@@ -2,13 +2,14 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { execFile } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
 import { test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { type ConnectionOptions, Holdfast } from "holdfast-sdk";
-import { Fixture, proxy, sharedNode } from "./helpers.js";
+import { deferred, Fixture, proxy, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
 const undiciVersion = Number.parseInt(process.versions.undici ?? "");
@@ -166,6 +167,24 @@ test("an SDK that is loaded under fake timers submits jobs, and runs them once t
   const options = { env: { HOLDFAST_HTTP: node() }, timeout: 60_000, killSignal: "SIGKILL" } as const;
   const { stdout } = await promisify(execFile)(process.execPath, [program], options);
   assert.equal(stdout, "2,4");
+});
+
+test("advancing fake time ends a drain", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const started = deferred<AbortSignal>();
+  const job = f.app.job(f.kind, async (run) => {
+    started.resolve(run.signal);
+    await once(run.signal, "abort");
+  });
+  const stop = f.work({ drainTimeoutMs: 1000 });
+  await job.submit(null);
+  const signal = await started.promise;
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const stopped = stop();
+  t.mock.timers.tick(1000);
+  t.mock.timers.reset();
+  assert.ok(signal.aborted);
+  await stopped;
 });
 
 test("advancing fake time ends a request that hangs", async (t) => {

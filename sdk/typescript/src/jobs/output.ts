@@ -1,6 +1,6 @@
 // The text that a worker's jobs have written to their streams, on its way to the cluster.
-import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { clearTimeout, setImmediate, setTimeout } from "../runtime/real-timers.js";
 import { retryDelay } from "../runtime/time.js";
 import { isOverProxyLimit, Refusals } from "../transport/proxies.js";
 import { isTransient, requestTimeoutMs, type Transport } from "../transport/transport.js";

@@ -1,5 +1,5 @@
 // Runs a crash test: once plainly, and once for each kill point.
-import { clearTimeout, setTimeout } from "node:timers";
+import { clearTimeout, setTimeout } from "../runtime/real-timers.js";
 import { resolveConnection } from "../transport/connection.js";
 import { Transport } from "../transport/transport.js";
 import { describe } from "../values/failure.js";

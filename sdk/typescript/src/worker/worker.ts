@@ -1,6 +1,4 @@
 import { hostname } from "node:os";
-import { clearTimeout, setTimeout } from "node:timers";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
 import type { Hooks } from "../client/hooks.js";
 import { Attempt } from "../engine/attempt.js";
@@ -23,6 +21,7 @@ import type { Run } from "../jobs/run.js";
 import { Slots } from "../jobs/slots.js";
 import { BoxedMap, shortLived } from "../runtime/garbage.js";
 import type { Logger } from "../runtime/logger.js";
+import { setDeadline, setImmediate } from "../runtime/real-timers.js";
 import { runtime } from "../runtime/runtime.js";
 import { duration, maxTimerMs, Trust } from "../runtime/time.js";
 import { trackTimers } from "../runtime/timers.js";
@@ -133,7 +132,7 @@ export class Worker {
   #polling = true;
   #stopped = false;
   #failure: Error | undefined;
-  #timer: NodeJS.Timeout | undefined;
+  #cancelDeadline: (() => void) | undefined;
 
   constructor(
     transport: Transport,
@@ -228,13 +227,13 @@ export class Worker {
     this.#stopped = true;
     stopTracking();
     this.#suspensions.stop();
-    clearTimeout(this.#timer);
+    this.#cancelDeadline?.();
     stopWatching();
     for (const attempt of this.#attempts.values()) attempt.gone(lost);
     for (const reply of this.#replies.values()) reply(lost);
     this.#hung.stop();
     // The caller may exit next, so the handlers that are still suspended unwind first.
-    await nextTurn();
+    await new Promise((resolve) => setImmediate(resolve));
     shutdown.end(this.#exit, this.#logger, this.#delays.graceMs);
     if (this.#failure) throw this.#failure;
   }
@@ -434,10 +433,10 @@ export class Worker {
     this.#draining = true;
     this.#post({ type: "drain" });
     for (const attempt of this.#attempts.values()) attempt.changed();
-    this.#timer = setTimeout(() => {
+    this.#cancelDeadline = setDeadline(() => {
       this.#post({ type: "hurry" });
       for (const attempt of this.#attempts.values()) attempt.halt(undefined, "the worker is shutting down");
-      this.#timer = setTimeout(() => {
+      this.#cancelDeadline = setDeadline(() => {
         for (const attempt of this.#attempts.values())
           attempt.warn("handler did not stop, or the cluster did not respond; leaving the lease to expire", {
             steps: attempt.runningSteps,

@@ -1,6 +1,5 @@
 // What an attempt has of its worker: the lease, a clock, a slot, and the way to the cluster.
 import { performance } from "node:perf_hooks";
-import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { type LeasedAttempt, postponement, type Registration, type WorkerServices } from "../jobs/attempt.js";
 import { Journal } from "../jobs/journal.js";
 import type { Observation, Submission } from "../jobs/observation.js";
@@ -11,6 +10,7 @@ import { tracebackOf } from "../jobs/traceback.js";
 import { Transfers } from "../jobs/transfers.js";
 import { LazyController, Parked } from "../runtime/aborts.js";
 import { shortLived } from "../runtime/garbage.js";
+import { clearTimeout, setImmediate, setTimeout } from "../runtime/real-timers.js";
 import { bootClock, maxTimerMs, type Trust } from "../runtime/time.js";
 import type { Database } from "../sql/database.js";
 import { SqlStep } from "../sql/step-rows.js";

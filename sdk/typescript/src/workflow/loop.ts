@@ -1,5 +1,5 @@
 // Runs workflow code apart from everything else in the process.
-import { setImmediate } from "node:timers";
+import { setImmediate } from "../runtime/real-timers.js";
 
 /** The workflow whose round is in progress. */
 export let running: object | undefined;
