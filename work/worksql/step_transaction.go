@@ -168,6 +168,10 @@ func (s settings) swap(ctx context.Context, tx stepTx) (previous settings, err e
 	return previous, err
 }
 
+// raiseLocalCommit makes the commit wait for synchronous standbys. holdfast_begin_step raises only "off",
+// and an upgrade does not replace that function.
+const raiseLocalCommit = `CASE current_setting('synchronous_commit') WHEN 'local' THEN set_config('synchronous_commit', 'on', true) END`
+
 // lockRow inserts the step's row, and returns nil. If the row exists, it returns its result. It also returns
 // the settings with which it has reached the table.
 func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.StepResult, settings, error) {
@@ -176,8 +180,8 @@ func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.Ste
 	var result, hints sql.NullString
 	var err error
 	if tx.dialect() == outbox.Postgres {
-		const begin = `SELECT existed, result, hints, ` + currentSettings + ` FROM holdfast_begin_step($1, $2, $3)`
-		err = tx.queryRow(ctx, begin, row.Key, row.JobID, row.Path).Scan(&existed, &result, &hints, &own.role, &own.searchPath)
+		const begin = `SELECT existed, result, hints, ` + currentSettings + `, ` + raiseLocalCommit + ` FROM holdfast_begin_step($1, $2, $3)`
+		err = tx.queryRow(ctx, begin, row.Key, row.JobID, row.Path).Scan(&existed, &result, &hints, &own.role, &own.searchPath, new(sql.NullString))
 	} else if existed, err = insertSQLiteRow(ctx, tx, row); existed {
 		err = tx.queryRow(ctx, `SELECT result, hints FROM holdfast_steps WHERE key = ?`, row.Key).Scan(&result, &hints)
 	}

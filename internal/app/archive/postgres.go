@@ -40,7 +40,7 @@ func (p *postgres) begin(ctx context.Context, tx *sql.Tx, purpose purpose) error
 	if purpose != forLookup {
 		_, err := tx.ExecContext(ctx, fmt.Sprintf(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 			SET LOCAL idle_in_transaction_session_timeout = %d; SET LOCAL lock_timeout = %d;
-			SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off';
+			SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') IN ('off', 'local');
 			SELECT pg_try_advisory_xact_lock_shared(%s)`, stallTimeout.Milliseconds(), p.lockTimeout.Milliseconds(), archiverMark))
 		if err != nil {
 			return err

@@ -287,7 +287,7 @@ func TestPostgres_ConfirmsNothingThatTheStandbyMayLack(t *testing.T) {
 	s.wantJobs("a")
 
 	// The next archiver cannot know whether that commit was canceled.
-	pgtest.RequireStandby(t, db, "archive_state")
+	server.RequireStandby()
 	done := make(chan error)
 	go func() { done <- s.archiver().catchUp(t.Context()) }()
 	waiting := pgtest.AwaitCommit(t, db, 0)

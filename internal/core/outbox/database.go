@@ -28,7 +28,7 @@ const queryTimeout = 30 * time.Second
 // a cached plan may date from when the table was empty. A policy that would hide rows becomes an error.
 const postgresSettings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
 	SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL enable_seqscan = off; SET LOCAL jit = off; SET LOCAL row_security = off;
-	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`
+	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') IN ('off', 'local')`
 
 // transaction expands the macros of its statements.
 type transaction struct {

@@ -9,22 +9,36 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
-// StartWithoutStandby starts a server whose synchronous standby is missing. Only the transactions that
-// [RequireStandby] selects wait for it.
+// StartWithoutStandby starts a server on which only a transaction that raises synchronous_commit waits
+// for a standby, and only after [Server.RequireStandby].
 func StartWithoutStandby(t testing.TB) *Server {
 	t.Helper()
-	return Start(t, "fsync=off", "synchronous_standby_names=*", "synchronous_commit=local")
+	return Start(t, "fsync=off", "synchronous_commit=local")
 }
 
-// RequireStandby makes the commit of each transaction that updates a row of the table wait for the standby.
-func RequireStandby(t testing.TB, db *sql.DB, table string) {
-	t.Helper()
-	_, err := db.Exec(`CREATE FUNCTION require_standby() RETURNS trigger LANGUAGE plpgsql
-		AS $$ BEGIN SET LOCAL synchronous_commit = on; RETURN NULL; END $$;
-		CREATE TRIGGER require_standby AFTER UPDATE ON ` + table + ` FOR EACH ROW EXECUTE FUNCTION require_standby()`)
-	if err != nil {
-		t.Fatal(err)
+// RequireStandby makes commits wait for a standby that never connects, until release is called.
+func (s *Server) RequireStandby() (release func()) {
+	s.t.Helper()
+	s.setStandbyNames("*")
+	return func() { s.setStandbyNames("") }
+}
+
+func (s *Server) setStandbyNames(names string) {
+	s.t.Helper()
+	db := s.Open(s.URL("postgres"))
+	// Once a new connection has the setting, the server has signaled all its processes.
+	db.SetMaxIdleConns(0)
+	exec := func(statement string) {
+		if _, err := db.Exec(statement); err != nil {
+			s.t.Fatal(err)
+		}
 	}
+	exec(`ALTER SYSTEM SET synchronous_standby_names = '` + names + `'`)
+	exec(`SELECT pg_reload_conf()`)
+	nodetest.Eventually(s.t, "the server has reloaded its settings", func() error {
+		return db.QueryRow(`SELECT 1 WHERE current_setting('synchronous_standby_names') = $1`, names).Scan(new(int))
+	})
+	exec(`CHECKPOINT`) // it is the checkpointer that tells commits to wait
 }
 
 // AwaitCommit returns the ID of a backend whose commit is waiting for the standby, other than except.

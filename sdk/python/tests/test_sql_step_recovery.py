@@ -4,20 +4,32 @@ import time
 
 import pytest
 from databases import ALL, on
+from sqlalchemy import NullPool, create_engine, text
 from support import eventually
 
 from holdfast_sdk import JobFailedError
 from holdfast_sdk._transport.transport import Transport
 
-REQUIRE_STANDBY = """
-CREATE OR REPLACE FUNCTION require_standby() RETURNS trigger LANGUAGE plpgsql
-AS $$ BEGIN SET LOCAL synchronous_commit = on; RETURN NULL; END $$;
-CREATE TRIGGER require_standby AFTER UPDATE ON holdfast_steps
-FOR EACH ROW WHEN (NEW.path = 'replicated' AND NEW.settled_at IS NULL)
-EXECUTE FUNCTION require_standby()"""
-WAITING = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND pid <> :other"
+# The relay may wait too, but only a step holds this kind of lock.
+WAITING = """SELECT pid FROM pg_stat_activity JOIN pg_locks USING (pid)
+WHERE wait_event = 'SyncRep' AND locktype = 'advisory' AND objsubid = 1 AND pid <> :other"""
 LOST_ROW = """INSERT INTO holdfast_steps (key, job_id, path, result, cluster_id)
 VALUES (:id, :id, 'book', '7', 'the lost cluster')"""
+
+
+def set_standby_names(server, names):
+    engine = create_engine(server.engine.url, poolclass=NullPool, isolation_level="AUTOCOMMIT")
+
+    def execute(statement):
+        with engine.connect() as connection:
+            result = connection.execute(text(statement))
+            return result.scalar() if result.returns_rows else None
+
+    execute(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
+    execute("SELECT pg_reload_conf()")
+    # Once a new connection has the setting, the server has signaled all its processes.
+    eventually(lambda: execute("SHOW synchronous_standby_names") == names)
+    execute("CHECKPOINT")  # it is the checkpointer that tells commits to wait
 
 
 @on("psycopg", "psycopg-session", "psycopg_async", "asyncpg-session", "django")
@@ -27,8 +39,8 @@ def test_a_row_is_trusted_only_once_the_standby_has_it(app, kind, db, start, req
         return await db.step(run, "replicated", lambda tx: tx.book(5), attempts=1)
 
     rows = db.server.rows
-    rows(REQUIRE_STANDBY)
-    request.addfinalizer(lambda: rows("DROP TRIGGER require_standby ON holdfast_steps"))
+    request.addfinalizer(lambda: set_standby_names(db.server, ""))
+    set_standby_names(db.server, "*")
     submitted = start(job)
     [(first,)] = eventually(lambda: rows(WAITING, other=0))
     rows("SELECT pg_terminate_backend(:pid)", pid=first)

@@ -6,12 +6,9 @@ import type pg from "pg";
 import { eventually, Fixture, sharedNode } from "./helpers.js";
 import { inTransaction, poolFor, sharedPostgres } from "./postgres.js";
 
-// Only the transactions of steps wait for the standby.
-const requireStandby = `CREATE FUNCTION require_standby() RETURNS trigger LANGUAGE plpgsql
-  AS $$ BEGIN SET LOCAL synchronous_commit = on; RETURN NULL; END $$;
-  CREATE TRIGGER require_standby AFTER UPDATE ON holdfast_steps FOR EACH ROW EXECUTE FUNCTION require_standby()`;
 const node = sharedNode();
-const postgres = sharedPostgres(requireStandby, "synchronous_standby_names=*", "synchronous_commit=local");
+// Only a transaction that raises synchronous_commit waits for the standby.
+const postgres = sharedPostgres("", "synchronous_standby_names=*", "synchronous_commit=local");
 
 /** Returns the ID of a backend whose commit is waiting for the standby. */
 async function waitingCommit(other = 0): Promise<number> {
@@ -46,3 +43,19 @@ for (const driver of ["pg", "another driver"]) {
     assert.deepEqual([state, await job.result(id), calls], ["running", 1, 1]);
   });
 }
+
+test("SQL step: it raises synchronous_commit only from off and local, and only for itself", async (t) => {
+  const pool = poolFor(t, postgres);
+  const levelOf = async (db: pg.Pool | pg.PoolClient) =>
+    (await db.query<{ level: string }>("SELECT current_setting('synchronous_commit') AS level")).rows[0]?.level;
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, { version: 1 }, (run) => run.sqlStep("read", pool, (tx) => levelOf(tx)));
+  f.work();
+  const levels = { off: "on", local: "on", remote_write: "remote_write", remote_apply: "remote_apply" };
+  for (const [ofSession, ofStep] of Object.entries(levels)) {
+    await pool.query(`SET synchronous_commit = '${ofSession}'`);
+    const { id } = await job.submit(null);
+    await postgres.admin.query("SELECT pg_cancel_backend($1)", [await waitingCommit()]);
+    assert.deepEqual([await job.result(id), await levelOf(pool)], [ofStep, ofSession]);
+  }
+});

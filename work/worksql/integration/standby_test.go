@@ -12,11 +12,11 @@ import (
 func TestDo_TrustsNoRowThatTheStandbyMayLack(t *testing.T) {
 	t.Parallel()
 	server := pgtest.StartWithoutStandby(t)
+	server.RequireStandby()
 	for driver, open := range postgresSteppers {
 		t.Run(driver, func(t *testing.T) {
 			url := postgresLedger(t, server)
 			j := newStepJob(t, server.Open(url), open(t, url))
-			pgtest.RequireStandby(t, j.db, "holdfast_steps")
 			j.start(j.step(j.debit, work.StepAttempts(1)))
 
 			first := pgtest.AwaitCommit(t, j.db, 0)
@@ -42,14 +42,12 @@ func TestRelay_DeliversNoRowThatTheStandbyMayLack(t *testing.T) {
 	s.open().startRelay()
 	s.runEcho()
 	s.expectResult(s.submit("echo", "before"), "before")
-	pgtest.RequireStandby(t, s.db, "holdfast_outbox_state")
+	release := s.server.RequireStandby()
 
 	id := s.submit("echo", "during")
-	relay := pgtest.AwaitCommit(t, s.db, 0)
+	pgtest.AwaitCommit(t, s.db, 0)
 	s.expectMissing(id)
 
-	_, err := s.db.Exec(`CREATE OR REPLACE FUNCTION require_standby() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$`)
-	s.must(err)
-	pgtest.Acknowledge(t, s.db, relay)
+	release()
 	s.expectResult(id, "during")
 }

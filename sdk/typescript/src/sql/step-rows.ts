@@ -16,9 +16,13 @@ import { isPool, select, transact } from "./database.js";
 
 const currentXid = "pg_current_xact_id()::text";
 const currentSettings = "current_setting('role') AS role, current_setting('search_path') AS path";
+// With "local", a commit does not wait for synchronous standbys. holdfast_begin_step raises only "off", and an
+// upgrade does not replace that function.
+const raiseLocalCommit = `CASE current_setting('synchronous_commit')
+  WHEN 'local' THEN set_config('synchronous_commit', 'on', true) END`;
 // All columns are text, because an application may have replaced the driver's type parsers. The names of those
 // that are read have one word, because it may also convert names to camelCase.
-const beginStep = `SELECT existed::text, result, ${currentXid} AS xid, ${currentSettings}
+const beginStep = `SELECT existed::text, result, ${currentXid} AS xid, ${currentSettings}, ${raiseLocalCommit}
   FROM holdfast_begin_step($1, $2, $3)`;
 const swapSettings = `WITH previous AS MATERIALIZED (SELECT ${currentSettings})
   SELECT role, path, set_config('role', $1, true) AS new_role, set_config('search_path', $2, true) AS new_path

@@ -29,9 +29,12 @@ _FENCE_SECONDS = 2
 _MAX_STATEMENT_MS = 2**31 - 1
 
 _SETTINGS = "current_setting('role') AS role, current_setting('search_path') AS search_path"
-_BEGIN = (
-    f"SELECT existed, result, hints, {_SETTINGS} FROM holdfast_begin_step(:key, :job_id, :path)"
-)
+# With "local", a commit does not wait for synchronous standbys. holdfast_begin_step raises only
+# "off", and an upgrade does not replace that function.
+_RAISE_LOCAL_COMMIT = """CASE current_setting('synchronous_commit')
+WHEN 'local' THEN set_config('synchronous_commit', 'on', true) END"""
+_BEGIN = f"""SELECT existed, result, hints, {_SETTINGS}, {_RAISE_LOCAL_COMMIT}
+FROM holdfast_begin_step(:key, :job_id, :path)"""
 _SWAP_SETTINGS = f"""WITH previous AS MATERIALIZED (SELECT {_SETTINGS})
 SELECT role, search_path, set_config('role', :role, true),
 set_config('search_path', :search_path, true) FROM previous"""
@@ -233,7 +236,7 @@ class StepRow:
         row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._key_path}
         settings = None
         if not transaction.is_sqlite:
-            [(existed, result, hints, *current)] = _sql.execute(transaction.execute, _BEGIN, row)
+            [(existed, result, hints, *current, _)] = _sql.execute(transaction.execute, _BEGIN, row)
             settings = _Settings(*current)
         elif _sql.execute(transaction.execute, _INSERT, row):
             transaction.execute(_SAVEPOINT, {})
