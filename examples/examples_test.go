@@ -113,6 +113,34 @@ func TestTheFirstProgram(t *testing.T) {
 	}
 }
 
+func TestExamples_PassTheDeployCheck(t *testing.T) {
+	t.Parallel()
+	addrs := strings.Join(nodetest.Start(t, 1, nil).Addrs(), ",")
+	for command, kinds := range map[string][]string{
+		"agent":         {"research", "research-tool"},
+		"email":         {"email"},
+		"embedded":      {"report"},
+		"go":            {"order", "ship"}, // the tutorial
+		"order-worker":  {"order"},
+		"provider":      {"summary"},
+		"worker":        {"email"},
+		"worker --shop": {"invoice", "receipt", "report"},
+	} {
+		t.Run(command, func(t *testing.T) {
+			args := []string{"job", "check", "--addrs", addrs}
+			for _, kind := range kinds {
+				args = append(args, "--kind", kind)
+			}
+			worker := strings.Fields(command)
+			args = append(args, "--", filepath.Join(binaries, worker[0]))
+			args = append(args, worker[1:]...)
+			if output, code := run(t, filepath.Join(binaries, "holdfast"), args...); code != 0 {
+				t.Errorf("exit code %d:\n%s", code, output)
+			}
+		})
+	}
+}
+
 // TestACarelessPaymentIsFound: payment has the same test for a handler that is right.
 func TestACarelessPaymentIsFound(t *testing.T) {
 	t.Parallel()

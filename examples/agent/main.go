@@ -46,7 +46,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	if *workerFor != "" {
+	if *workerFor != "" || checking {
 		return runWorker(ctx, c, model{*workerFor})
 	}
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"os"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/work"
@@ -31,7 +32,10 @@ func main() {
 		return work.Do(ctx, run, "send", func(ctx context.Context) (Receipt, error) {
 			return send(ctx, work.IdempotencyKey(ctx), in)
 		})
-	}, work.HandlerVersion(1))
+	}, work.HandlerVersion(1), work.Checkable())
+	if os.Getenv("HOLDFAST_CHECK") != "" { // `holdfast job check` needs only the worker
+		log.Fatal(w.Run(ctx))
+	}
 	go w.Run(ctx)
 
 	job, err := work.Submit(ctx, c, "email", Email{To: "ann@example.com"}, work.ID("email-1"))

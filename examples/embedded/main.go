@@ -50,10 +50,10 @@ func run(ctx context.Context, config embedded.Config) error {
 	go func() { <-n.Done(); cancel() }()
 
 	w := work.NewWorker(n.Client())
-	work.Handle(w, "report", func(_ context.Context, run *work.Run, _ any) (string, error) {
+	work.HandleWith(w, "report", func(_ context.Context, run *work.Run, _ any) (string, error) {
 		fmt.Println(config.ID, "runs", run.ID())
 		return "sent", nil
-	})
+	}, work.Checkable())
 	work.Schedule(w, "report", "@every 2s", "report", nil)
 	// The worker stops first, because it needs the node to store its last results.
 	return errors.Join(w.Run(ctx), n.Close())

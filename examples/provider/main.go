@@ -12,6 +12,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -38,6 +39,12 @@ func summarize(_ context.Context, _ *work.Run, text string) (string, error) {
 	return "summary of " + text, nil
 }
 
+func newWorker(c *client.Client) *work.Worker {
+	w := work.NewWorker(c, work.WithConcurrency(10))
+	work.HandleWith(w, "summary", summarize, work.Checkable())
+	return w
+}
+
 func main() {
 	addrs := flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
 	flag.Parse()
@@ -52,6 +59,9 @@ func run(addrs []string) error {
 		return err
 	}
 	defer c.Close()
+	if os.Getenv("HOLDFAST_CHECK") != "" { // `holdfast job check` needs only a worker
+		return newWorker(c).Run(context.Background())
+	}
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
@@ -69,8 +79,7 @@ func run(addrs []string) error {
 	}
 	fmt.Printf("submitted %d jobs under a limit of %d\n", len(jobs), maxConcurrent)
 	for range 3 {
-		w := work.NewWorker(c, work.WithConcurrency(10))
-		work.Handle(w, "summary", summarize)
+		w := newWorker(c)
 		workers.Go(func() {
 			if err := w.Run(ctx); err != nil {
 				log.Print(err)

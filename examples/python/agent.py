@@ -35,7 +35,7 @@ async def weather(city: str) -> str:
     return f"sunny in {city}"
 
 
-@app.job("forecast", version=1, budget={"tokens": 100_000}, cancel_over_budget=True)
+@app.job("forecast", version=1, checkable=True, budget={"tokens": 100_000}, cancel_over_budget=True)
 async def forecast(run: Run, question: str) -> str:
     return (await agent.run(question)).output
 

@@ -37,7 +37,7 @@ async def post(run: Run, event: Event) -> int:
         return reply.status
 
 
-@app.job("webhook", version=1)
+@app.job("webhook", version=1, checkable=True)
 async def deliver(run: Run, event: Event) -> int:
     return await run.step("post", post, run, event, timeout=30)
 

@@ -4,6 +4,7 @@ Start `holdfast dev`, and run `python send_email.py`.
 """
 
 import asyncio
+import os
 
 from holdfast_sdk import Holdfast, Run, Worker
 
@@ -16,7 +17,7 @@ def send(key: str, to: str) -> str:
 app = Holdfast()  # uses HOLDFAST_HTTP, or the addresses of `dev`
 
 
-@app.job("greet", version=1)
+@app.job("greet", version=1, checkable=True)
 async def greet(run: Run, to: str) -> str:
     # A step's result is checkpointed: a retry of the job does not run it again.
     return await run.step("send", lambda: send(run.idempotency_key, to), returns=str)
@@ -29,4 +30,7 @@ async def main() -> None:
     worker.cancel()
 
 
-asyncio.run(main())
+if os.environ.get("HOLDFAST_CHECK"):  # `holdfast job check` needs only the worker
+    Worker(app).run()
+else:
+    asyncio.run(main())

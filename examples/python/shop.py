@@ -31,12 +31,12 @@ async def charge(run: Run) -> None:
         reply.raise_for_status()
 
 
-@app.job("receipt", version=1)
+@app.job("receipt", version=1, checkable=True)
 async def send_receipt(run: Run, invoice: Invoice) -> str:
     return "sent"
 
 
-@app.job("invoice", version=1)
+@app.job("invoice", version=1, checkable=True)
 async def pay_invoice(run: Run, invoice: Invoice) -> str:
     await run.step("charge", charge, run)
     # The ID is deterministic, so that a replay submits the same job.
@@ -44,7 +44,7 @@ async def pay_invoice(run: Run, invoice: Invoice) -> str:
     return "paid"
 
 
-@app.job("report", version=1)
+@app.job("report", version=1, checkable=True)
 async def write_report(run: Run, _: object) -> str:
     await asyncio.sleep(6)  # simulates the work
     return "written"

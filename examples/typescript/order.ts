@@ -20,6 +20,7 @@ function charge(total: number, idempotencyKey: string): string {
 
 const shutdown = new AbortController();
 const worker = app.work({ signal: shutdown.signal });
+if (process.env.HOLDFAST_CHECK) await worker; // `holdfast job check` needs only the worker
 try {
   const { id } = await order.submit({ total: 20 });
   await app.signal(id, "approve", true);

@@ -9,7 +9,7 @@ const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 pool.on("error", (error) => console.warn(error.message));
 
 // region step
-const invoice = app.job("invoice", { version: 1 }, (run, { order }: { order: number }) =>
+const invoice = app.job("invoice", { version: 1, checkable: true }, (run, { order }: { order: number }) =>
   // After a crash, the replay reads the result from the database instead of inserting again.
   run.sqlStep("insert", pool, (tx) => insert(tx, "INSERT INTO invoices (order_id) VALUES ($1) RETURNING id", order)),
 );
@@ -37,6 +37,12 @@ async function placeOrder(total: number): Promise<{ order: number; job: string }
 async function insert(tx: pg.PoolClient, statement: string, value: number): Promise<number> {
   const { rows } = await tx.query<{ id: number }>(statement, [value]);
   return Number(rows[0]?.id);
+}
+
+// `holdfast job check` needs only the worker, and must not change the database.
+if (process.env.HOLDFAST_CHECK) {
+  await app.work();
+  process.exit();
 }
 
 await pool.query(`CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, total integer NOT NULL);

@@ -8,8 +8,10 @@ const { plant } = parseArgs({ options: { plant: { type: "string" } } }).values;
 if (plant !== undefined && !["no-key", "deaf", "clock-id"].includes(plant)) {
   throw new Error(`--plant must be no-key, deaf or clock-id, not "${plant}"`);
 }
-const payments = process.env.HOLDFAST_EFFECTS;
-if (!payments) throw new Error("HOLDFAST_EFFECTS is not set: run this worker with `holdfast break`");
+const payments = process.env.HOLDFAST_EFFECTS ?? "";
+if (!payments && !process.env.HOLDFAST_CHECK) {
+  throw new Error("HOLDFAST_EFFECTS is not set: run this worker with `holdfast break`");
+}
 
 interface Invoice {
   number: number;
@@ -17,9 +19,9 @@ interface Invoice {
 
 const app = new Holdfast();
 
-const receipt = app.job<Invoice, string>("receipt", () => "sent");
+const receipt = app.job<Invoice, string>("receipt", { checkable: true }, () => "sent");
 
-app.job("invoice", { version: 1 }, async (run, invoice: Invoice) => {
+app.job("invoice", { version: 1, checkable: true }, async (run, invoice: Invoice) => {
   await run.step("charge", async ({ signal, idempotencyKey }) => {
     // The key is the same in every attempt, on every worker.
     const headers: Record<string, string> = plant === "no-key" ? {} : { "Idempotency-Key": idempotencyKey };
@@ -37,7 +39,7 @@ app.job("invoice", { version: 1 }, async (run, invoice: Invoice) => {
   return "paid";
 });
 
-app.job("report", async (run) => {
+app.job("report", { checkable: true }, async (run) => {
   await sleep(6000, undefined, { signal: plant === "deaf" ? undefined : run.signal }); // simulates the work
   return "written";
 });

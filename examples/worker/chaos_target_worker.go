@@ -38,9 +38,9 @@ func runShop(plant string) error {
 	s := shop{c, plant}
 	// A short TTL and drain timeout fit more faults into a run.
 	w := work.NewWorker(c, work.WithLeaseTTL(2*time.Second), work.WithDrainTimeout(time.Second))
-	work.HandleWith(w, "invoice", s.invoice, work.HandlerVersion(1))
-	work.Handle(w, "receipt", func(context.Context, *work.Run, invoice) (string, error) { return "sent", nil })
-	work.Handle(w, "report", s.report)
+	work.HandleWith(w, "invoice", s.invoice, work.HandlerVersion(1), work.Checkable())
+	work.HandleWith(w, "receipt", func(context.Context, *work.Run, invoice) (string, error) { return "sent", nil }, work.Checkable())
+	work.HandleWith(w, "report", s.report, work.Checkable())
 	return w.Run(ctx)
 }
 

@@ -33,6 +33,6 @@ func sendAll(ctx context.Context, c *client.Client, name, kind string) error {
 				return "", context.Cause(ctx)
 			}
 		})
-	}, work.HandlerVersion(1))
+	}, work.HandlerVersion(1), work.Checkable())
 	return w.Run(ctx)
 }

@@ -22,7 +22,7 @@ def book(account: str, amount: int) -> None:
 
 
 # region handler
-@app.job("transfer", version=1)
+@app.job("transfer", version=1, checkable=True)
 def process_transfer(run: SyncRun, transfer_id: int) -> None:
     source, target, amount = run.step("load", load, transfer_id)
     # Each SQL step is a transaction that commits once, even if the worker crashes.
