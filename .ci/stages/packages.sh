@@ -61,6 +61,10 @@ stage-python-install() {
 	"$wheels/bin/pip" install --quiet --no-index --find-links "$dist" holdfast-server
 	first_python_program "$wheels"
 	PATH=$PATH:$wheels/bin "$PYTHON" examples/tutorial/follow.py python .
+	# The install page's command, with a local URL. Old versions of pip accept fewer forms than uv.
+	local requirement
+	requirement=$(sed -nE "s|.*pip install \"([^\"]*)git\+https[^#]*([^\"]*)\".*|\1$git_url\2|p" docs/operations/install.md)
+	retry "$wheels/bin/pip" install --quiet --dry-run --no-deps "$requirement"
 	new_venv "$venv"
 	retry uv pip install --quiet --python "$venv" "$git_url#subdirectory=sdk/python" "$dist"/holdfast_server-*.whl pytest
 	first_python_program "$venv"

@@ -31,6 +31,14 @@ BUILD_DIRECTORIES = {
     "examples/guides/typescript": "guides",
     "examples/tutorial/typescript": "tutorial",
 }
+MISSING_STANDBY = """\
+        # The standby is missing, and only a transaction that asks for it waits.
+        flags += ["-c", "synchronous_standby_names=*", "-c", "synchronous_commit=local"]
+"""
+NO_STANDBY = """\
+        # If a test requires a standby, only a transaction that raises this setting waits for it.
+        flags += ["-c", "synchronous_commit=local"]
+"""
 
 
 def git(repository: Path, *arguments: str) -> bytes:
@@ -54,6 +62,13 @@ def extract(repository: Path, commit: str, root: Path) -> None:
         paths.append(GOLDEN_FILES)
     with tarfile.open(fileobj=io.BytesIO(git(repository, "archive", commit, *paths))) as archive:
         archive.extractall(root, filter="data")
+
+
+def remove_missing_standby(root: Path) -> None:
+    """The test database of 0.5.0 requires a standby, for which every SQL step would now wait."""
+    fixture = root / "sdk/python/tests/databases.py"
+    if fixture.exists():
+        fixture.write_text(fixture.read_text().replace(MISSING_STANDBY, NO_STANDBY))
 
 
 def read_exclusions(version: str, releases: list[str]) -> list[str]:
@@ -175,6 +190,7 @@ def check(arguments: argparse.Namespace, version: str, releases: dict[str, str])
     with tempfile.TemporaryDirectory(prefix="released-") as directory:
         root = Path(directory).resolve()
         extract(arguments.repository, releases[version], root)
+        remove_missing_standby(root)
         existing = find_files(root, "python") + find_files(root, "typescript")
         files = [f for f in find_files(root, arguments.sdk) if re.search(arguments.files, f)]
         skippable = [] if arguments.no_skip else files

@@ -61,8 +61,8 @@ def postgres():
         subprocess.run([binary.with_name("initdb"), *flags], check=True, **options)
         port = str(_free_ports(1)[0])
         flags = ["-D", "data", "-h", "127.0.0.1", "-p", port, "-k", "", "-F"]
-        # The standby is missing, and only a transaction that asks for it waits.
-        flags += ["-c", "synchronous_standby_names=*", "-c", "synchronous_commit=local"]
+        # If a test requires a standby, only a transaction that raises this setting waits for it.
+        flags += ["-c", "synchronous_commit=local"]
         with subprocess.Popen([binary, *flags], stderr=subprocess.DEVNULL, **options) as server:
             try:
                 ready = [binary.with_name("pg_isready"), "-q", "-h", "127.0.0.1", "-p", port]

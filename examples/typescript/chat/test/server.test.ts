@@ -1,10 +1,23 @@
 // Tests the routes, the history and deploys, without a browser.
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import http from "node:http";
 import { DatabaseSync } from "node:sqlite";
 import { after, before, test } from "node:test";
-import { app, deploy, jobsOf, kill, model, newChat, origin, startWeb, stopAll, userMessage } from "./deployment.ts";
+import {
+  app,
+  cluster,
+  deploy,
+  jobsOf,
+  kill,
+  model,
+  newChat,
+  origin,
+  startWeb,
+  stopAll,
+  userMessage,
+} from "./deployment.ts";
 
 const history = await import("../history.ts"); // after the deployment has set CHAT_DB
 const regenerate = "/messages?trigger=regenerate-message";
@@ -17,6 +30,14 @@ async function lastJob(chat: string): Promise<string> {
   assert.ok(job);
   return job.id;
 }
+
+test("the worker passes the deploy check", () => {
+  // The port of a single node precedes its HTTP port.
+  const addr = `127.0.0.1:${Number(new URL(cluster.nodes.join()).port) - 1}`;
+  const args = ["job", "check", `--addrs=${addr}`, "--kind=chat-turn", "--", process.execPath, "worker.ts"];
+  const { status, stdout, stderr } = spawnSync(process.env.HOLDFAST_BIN ?? "holdfast", args, { encoding: "utf8" });
+  assert.equal(status, 0, stdout + stderr);
+});
 
 test("no route accepts another user's chat or job", async () => {
   const [owner, other] = await Promise.all([newChat(), newChat()]);
