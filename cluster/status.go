@@ -164,5 +164,11 @@ func withoutErrorTexts(status *registry.ValueStoreStatus) *registry.ValueStoreSt
 	return &hidden
 }
 
+// HoldsJobs reports whether the hold of a restore is in force, according to this node's state.
+func (n *Node) HoldsJobs() (holds bool) {
+	n.replica.machine.Read(func(v fsm.View) { holds = v.Holds() })
+	return holds
+}
+
 // LastContactMs returns the time since this node last heard from the leader, or 0 on the leader.
 func (n *Node) LastContactMs() uint64 { return n.raft.lastContactMs() }

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,18 +15,23 @@ import (
 )
 
 // auditLog records who changed what, without payloads or secrets. By default it logs only writes by
-// operators, raises of budgets and writes that were denied. Workers write thousands of times a second,
-// and the registry already records what they did.
+// operators, raises of budgets, releases of held jobs and writes that were denied. Workers write
+// thousands of times a second, and the registry already records what they did.
 type auditLog struct {
 	logger *slog.Logger
 	// all logs every write.
 	all bool
+	// hold is nil if the backend cannot hold jobs.
+	hold jobHolder
 
 	mu sync.Mutex
 	// began is the start of the window that counts covers.
 	began  time.Time
 	counts map[auditedWrites]int
 }
+
+// jobHolder is implemented by a [Backend] that can hold all jobs after a restore.
+type jobHolder interface{ HoldsJobs() bool }
 
 // auditedWrites identifies the writes of one caller through one method.
 type auditedWrites struct{ caller, method string }
@@ -42,9 +48,8 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	level := slog.LevelDebug
 	// Registering an archive changes what the whole cluster retains, whoever does it.
 	administrative := caller.Role == registry.RoleOperator || fullMethod == pb.Registry_RegisterArchive_FullMethodName
-	// A budget records only its latest raises, so the log must not omit any that may have been applied.
-	raised := fullMethod == pb.Registry_RaiseBudget_FullMethodName && (err == nil || registry.CodeOf(err) == registry.CodeOutcomeUnknown)
-	if l.all || raised || l.count(write, administrative || registry.CodeOf(err) == registry.CodePermissionDenied) {
+	required := l.requires(request) && mayBeApplied(err)
+	if l.all || required || l.count(write, administrative || registry.CodeOf(err) == registry.CodePermissionDenied) {
 		level = slog.LevelInfo
 	}
 	if !l.logger.Enabled(context.Background(), level) {
@@ -77,6 +82,10 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 		fields = append(fields, "bulk", m.GetId())
 	case *pb.SetLimitRequest:
 		fields = append(fields, "limit", m.GetLimit().String())
+	case *pb.UpdateProcessRequest:
+		if keys := m.GetLimitKeys(); keys != nil {
+			fields = append(fields, "limit_keys", strings.Join(keys.GetKeys(), ","))
+		}
 	case *pb.RaiseBudgetRequest:
 		_, add, requestID, _ := wire.RaiseBudgetArguments(m)
 		fields = append(fields, "add", rules.DescribeAmounts(add), "request_id", requestID)
@@ -91,6 +100,34 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 		fields = append(fields, "refused", registry.CodeOf(err).String())
 	}
 	l.logger.Log(context.Background(), level, "write", fields...)
+}
+
+func mayBeApplied(err error) bool {
+	return err == nil || registry.CodeOf(err) == registry.CodeOutcomeUnknown
+}
+
+// requires reports whether a request raises a budget or would release a held job. The log must
+// omit none of those: a budget records only its latest raises, and a job does not record its release.
+func (l *auditLog) requires(request any) bool {
+	switch m := request.(type) {
+	case *pb.RaiseBudgetRequest:
+		return true
+	case *pb.UpdateProcessRequest:
+		// Reading the job first would not show whether it is held when the update is applied.
+		keys := m.GetLimitKeys()
+		return keys != nil && !slices.Contains(keys.GetKeys(), rules.HoldKey) && l.hold != nil && l.hold.HoldsJobs()
+	}
+	return false
+}
+
+// recordBatchedReleases gives each release in a batch a line that names its job.
+func (l *auditLog) recordBatchedReleases(caller *registry.Caller, request any, err error) {
+	batch, _ := request.(*pb.BatchRequest)
+	for _, operation := range batch.GetOperations() {
+		if update := operation.GetUpdateProcess(); l.requires(update) && mayBeApplied(err) {
+			l.record(caller, update, pb.Registry_Batch_FullMethodName, err)
+		}
+	}
 }
 
 // recordDeniedJobs records the denials inside a successful response to independent submissions.

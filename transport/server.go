@@ -144,6 +144,7 @@ func NewServer(config ServerConfig) *Server {
 	}
 	inner := []grpc.UnaryServerInterceptor{calls.expected, calls.known, calls.chargeResponse}
 	calls.audit = &auditLog{logger: log.With("log", "audit"), all: config.AuditAll}
+	calls.audit.hold, _ = config.Backend.(jobHolder)
 	if config.Callers != nil {
 		calls.gate = &authGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, denials: rejectionLog{logger: log}}
 		inner = append([]grpc.UnaryServerInterceptor{calls.gate.unary}, inner...)
@@ -357,9 +358,14 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 	case options.Caller != nil:
 		c.audit.record(options.Caller, request, info.FullMethod, err)
 		c.audit.recordDeniedJobs(options.Caller, request, response)
-	case c.gate == nil && (!call.Allows(&registry.Caller{Role: registry.RoleApp}) || info.FullMethod == pb.Registry_RaiseBudget_FullMethodName):
-		// Without certificates, a caller that does more than an app may, or raises a budget, acts as an operator.
-		c.audit.record(&registry.Caller{Name: options.Author + " (not verified)", Role: registry.RoleOperator}, request, info.FullMethod, err)
+		c.audit.recordBatchedReleases(options.Caller, request, err)
+	case c.gate == nil:
+		// Without certificates, a caller whose write is worth a line acts as an operator.
+		caller := &registry.Caller{Name: options.Author + " (not verified)", Role: registry.RoleOperator}
+		if !call.Allows(&registry.Caller{Role: registry.RoleApp}) || c.audit.requires(request) {
+			c.audit.record(caller, request, info.FullMethod, err)
+		}
+		c.audit.recordBatchedReleases(caller, request, err)
 	}
 	return response, err
 }
