@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"context"
+
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -23,4 +25,19 @@ func (n *Node) TokenOf(secret string) *registry.Token {
 func (n *Node) LastTokenOf(secret string) (token *registry.Token) {
 	n.replica.machine.Read(func(v fsm.View) { token = v.TokenOf(secret, n.config.Clock.WallMs()) })
 	return token
+}
+
+// CheckToken returns Unauthenticated if the caller's token has expired or was revoked. A call that
+// waits checks it after each read, because a revocation could follow an earlier check.
+func (n *Node) CheckToken(ctx context.Context) (err error) {
+	n.replica.machine.Read(func(v fsm.View) { err = n.checkToken(ctx, v) })
+	return err
+}
+
+func (n *Node) checkToken(ctx context.Context, v fsm.View) error {
+	caller := registry.OptionsFrom(ctx).Caller
+	if caller == nil || caller.TokenID == "" || v.TokenValid(caller.TokenID, n.config.Clock.WallMs()) {
+		return nil
+	}
+	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired or was revoked")
 }

@@ -47,6 +47,9 @@ func (n *Node) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 		return nil // the claim itself is rejected, unless this node is merely lagging
 	}
 	claimable := func(v fsm.View) bool {
+		if n.checkToken(ctx, v) != nil {
+			return true // end the wait without showing the state to done
+		}
 		if n.quota.holdsBackFreshJobs(v) {
 			v = v.StartedFirst()
 		}

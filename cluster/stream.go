@@ -39,6 +39,9 @@ func (n *Node) ReadStream(ctx context.Context, query registry.StreamQuery) (regi
 		}
 		page, err = n.readLocalStream(ctx, query)
 	}
+	if err := n.CheckToken(ctx); err != nil {
+		return registry.StreamPage{}, err
+	}
 	deadline := time.Now().Add(time.Duration(query.WaitMs) * time.Millisecond)
 	for err == nil && len(page.Chunks) == 0 && !page.State.Terminal() && time.Now().Before(deadline) {
 		select {
@@ -48,7 +51,11 @@ func (n *Node) ReadStream(ctx context.Context, query registry.StreamQuery) (regi
 			return page, nil
 		}
 		query.Cursor = page.Cursor
+		empty := page
 		page, err = n.readLocalStream(ctx, query)
+		if n.CheckToken(ctx) != nil {
+			return empty, nil
+		}
 	}
 	return page, err
 }

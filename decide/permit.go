@@ -63,7 +63,12 @@ func (r *Registry) AwaitPermits(ctx context.Context, processID string, waitMs ui
 	if err := cmp.Or(rules.ValidateID("process_id", processID), rules.ValidatePermitWait(waitMs)); err != nil {
 		return nil, err
 	}
-	read := func(v fsm.View) { paths = v.ReadyPermits(processID) }
+	read := func(v fsm.View) {
+		// Even the first read waits, for the leader's confirmation.
+		if caller := callerOf(ctx); caller == nil || caller.TokenID == "" || v.TokenValid(caller.TokenID, 0) {
+			paths = v.ReadyPermits(processID)
+		}
+	}
 	if err := r.read(ctx, processID, read); err != nil || len(paths) > 0 || waitMs == 0 {
 		return paths, err
 	}

@@ -238,6 +238,16 @@ func (g *authGate) preflight(ctx context.Context, method string) *registry.Error
 	return nil
 }
 
+// recheckToken checks the token, if any, of a call that has waited. It uses the last known tokens, since
+// the call handles the loss of the leader by itself. g may be nil.
+func (g *authGate) recheckToken(ctx context.Context) error {
+	if g == nil || tokenIn(ctx) == "" {
+		return nil
+	}
+	_, err := g.identify(ctx, true)
+	return err
+}
+
 func limitedTo(caller *registry.Caller) string {
 	if !caller.Restricted() {
 		return ""

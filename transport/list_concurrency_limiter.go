@@ -19,7 +19,8 @@ const pagesPerCaller = 4
 // pageLimiter limits concurrent list pages per caller. Each page takes up to 1 MiB, and
 // milliseconds of CPU time that heartbeats and short calls need.
 type pageLimiter struct {
-	cpu cpuSlots
+	cpu  cpuSlots
+	gate *authGate
 
 	mu      sync.Mutex
 	callers map[string]*callerPages
@@ -31,8 +32,8 @@ type callerPages struct {
 	calls int
 }
 
-func newPageLimiter(cpu cpuSlots) *pageLimiter {
-	return &pageLimiter{cpu: cpu, callers: make(map[string]*callerPages)}
+func newPageLimiter(cpu cpuSlots, gate *authGate) *pageLimiter {
+	return &pageLimiter{cpu: cpu, gate: gate, callers: make(map[string]*callerPages)}
 }
 
 // cpuSlots limits the goroutines that convert or encode pages to GOMAXPROCS - 1. When all
@@ -73,6 +74,11 @@ func (l *pageLimiter) wait(ctx context.Context, request any, _ *grpc.UnaryServer
 	done, err := l.take(ctx, callerOfCall(ctx))
 	if err != nil {
 		return nil, err
+	}
+	// A caller can keep a call queued for as long as it leaves its earlier pages unread.
+	if l.gate.recheckToken(ctx) != nil {
+		done()
+		return nil, tooManyPages()
 	}
 	done = connOfCall(ctx).untilClosed(done)
 	answer, err := handle(ctx, request)

@@ -2,10 +2,14 @@ package transport
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/net/http2"
+	"google.golang.org/grpc/metadata"
 
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -73,4 +77,39 @@ func TestUnreadPagesKeepTheirTurn(t *testing.T) {
 	if err := <-listed; err != nil {
 		t.Error(err)
 	}
+}
+
+// revocableToken accepts any secret until it is revoked.
+type revocableToken struct{ revoked atomic.Bool }
+
+func (r *revocableToken) TokenOf(string) *registry.Token {
+	if r.revoked.Load() {
+		return nil
+	}
+	return &registry.Token{Role: registry.RoleApp}
+}
+
+func (*revocableToken) CatchUp(context.Context) error { return nil }
+
+func TestPageLimiter_TokenRevokedWhileQueued(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		token := new(revocableToken)
+		limiter := newPageLimiter(newCPUSlots(), &authGate{callers: token})
+		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(tokenKey, "Bearer secret"))
+		var release func()
+		for range pagesPerCaller {
+			release, _ = limiter.take(ctx, callerOfCall(ctx))
+		}
+		go func() {
+			synctest.Wait()
+			token.revoked.Store(true)
+			release()
+		}()
+		_, err := limiter.wait(ctx, new(pb.ListProcessesRequest), nil, func(context.Context, any) (any, error) {
+			return nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "the page was read")
+		})
+		if registry.CodeOf(err) != registry.CodeOverloaded {
+			t.Errorf("got %v, want the error of a timeout", err)
+		}
+	})
 }

@@ -151,7 +151,7 @@ func NewServer(config ServerConfig) *Server {
 	}
 	cpu, ending := newCPUSlots(), newEnding()
 	if config.Node == nil {
-		calls.pages = newPageLimiter(cpu)
+		calls.pages = newPageLimiter(cpu, calls.gate)
 		inner = append(inner, calls.pages.wait)
 	}
 	inner = append(inner, hideTracebacks)
@@ -216,7 +216,7 @@ func NewServer(config ServerConfig) *Server {
 		pb.RegisterValuesServer(server, &valueService{backend: config.Values, transfers: newQuota("transfers", maxTransfers)})
 	}
 	if config.Watches != nil {
-		pb.RegisterWatchesServer(server, newWatchService(config.Watches, config.WatchLimits.filled(), log, config.Metrics))
+		pb.RegisterWatchesServer(server, newWatchService(config.Watches, calls.gate, config.WatchLimits.filled(), log, config.Metrics))
 	}
 	if config.Node != nil {
 		pb.RegisterNodeServer(server, &nodeService{backend: config.Node})

@@ -80,6 +80,7 @@ func (l WatchLimits) filled() WatchLimits {
 type watchService struct {
 	pb.UnimplementedWatchesServer
 	backend WatchBackend
+	gate    *authGate
 	limits  WatchLimits
 	log     *slog.Logger
 	metrics *Metrics
@@ -87,9 +88,9 @@ type watchService struct {
 	streams, watches *quota
 }
 
-func newWatchService(backend WatchBackend, limits WatchLimits, log *slog.Logger, metrics *Metrics) *watchService {
+func newWatchService(backend WatchBackend, gate *authGate, limits WatchLimits, log *slog.Logger, metrics *Metrics) *watchService {
 	return &watchService{
-		backend: backend, limits: limits, log: log, metrics: metrics,
+		backend: backend, gate: gate, limits: limits, log: log, metrics: metrics,
 		streams: newQuota("streams", limits.Streams), watches: newQuota("node.watches", limits.PerNode),
 	}
 }
@@ -170,6 +171,11 @@ func (p *pushing) spawn(run func()) {
 // push sends a message. If the client reads nothing for SendWait, push closes the stream to free
 // its buffers. The client can resume from its last cursor.
 func (p *pushing) push(send func() error) bool {
+	// The periodic check alone would let through what was written just after a revocation.
+	if err := p.service.gate.recheckToken(p.ctx); err != nil {
+		p.cancel(err)
+		return false
+	}
 	limit := p.service.limits.SendWait
 	overdue := time.AfterFunc(limit, func() {
 		if p.ctx.Err() == nil {

@@ -74,7 +74,11 @@ func (s *Service) AwaitJobs(ctx context.Context, in *pb.AwaitJobsRequest) (*pb.A
 	timeout := time.NewTimer(time.Duration(in.WaitMs) * time.Millisecond)
 	defer timeout.Stop()
 	for {
-		if outcomes := s.readOutcomes(ctx, in.JobIds, unread); len(outcomes) > 0 {
+		outcomes := s.readOutcomes(ctx, in.JobIds, unread)
+		if s.node.CheckToken(ctx) != nil {
+			return new(pb.AwaitJobsResponse), nil
+		}
+		if len(outcomes) > 0 {
 			return &pb.AwaitJobsResponse{Outcomes: outcomes}, nil
 		}
 		select {

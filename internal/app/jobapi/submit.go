@@ -71,7 +71,7 @@ func (s *Service) validRegistrationOf(spec *pb.JobSpec) (registry.ProcessRegistr
 // submittedJob returns the current state of a job that the cluster has accepted.
 func (s *Service) submittedJob(ctx context.Context, submitted *jobs.Submitted, waitMs uint64, convert func(*registry.ProcessRecord) *pb.Job) *pb.Job {
 	record, err := s.await(ctx, submitted.ID, waitMs)
-	if err != nil { // retention has deleted the job already
+	if err != nil { // retention has deleted the job already, or the token was revoked after the commit
 		return &pb.Job{Id: submitted.ID, Kind: submitted.Identity.Kind, State: pb.ProcessState_PROCESS_STATE_RUNNING, Duplicate: submitted.Duplicate}
 	}
 	job := convert(&record)
@@ -104,7 +104,8 @@ func (s *Service) AwaitJob(ctx context.Context, in *pb.AwaitJobRequest) (*pb.Awa
 }
 
 // await returns a job once it has finished. It returns it unfinished when the time is up, when ctx is
-// done, or when the leader changes, because this node may then be cut off from the job's end.
+// done, when the caller's token becomes invalid, or when the leader changes, because this node may then
+// be cut off from the job's end.
 func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry.ProcessRecord, error) {
 	if waitMs == 0 {
 		return s.node.GetProcess(ctx, id)
@@ -114,20 +115,23 @@ func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry
 	defer s.skipWhileAwaiting(ctx, id)()
 	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond)
 	defer timeout.Stop()
-	for {
-		record, err := s.node.GetProcess(ctx, id)
-		if err != nil || record.Status.State.Terminal() {
-			return record, err
-		}
+	record, err := s.node.GetProcess(ctx, id)
+	err = cmp.Or(s.node.CheckToken(ctx), err)
+	for err == nil && !record.Status.State.Terminal() {
+		unfinished := record
 		select {
 		case <-changed:
-			continue
+			record, err = s.node.GetProcess(ctx, id)
+			if s.node.CheckToken(ctx) == nil {
+				continue
+			}
 		case <-deposed:
 		case <-timeout.C:
 		case <-ctx.Done():
 		}
-		return record, nil
+		return unfinished, nil
 	}
+	return record, err
 }
 
 // notify wakes the receiver of a buffered channel without blocking.
