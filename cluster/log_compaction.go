@@ -86,6 +86,8 @@ type snapshotter struct {
 	raft    *localRaft
 	replica *replica
 	log     *watchedLog
+	// verifyNow wakes watchSnapshots, because a follower may need the snapshot that Raft cannot read.
+	verifyNow chan struct{}
 
 	// taking counts the snapshots that are being taken or have been announced to the other members.
 	taking atomic.Int32

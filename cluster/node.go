@@ -126,6 +126,7 @@ func Open(config Config) (*Node, error) {
 		return nil, fmt.Errorf("log cache: %w", err)
 	}
 	config.Storage.snapshots.OnFailure, config.Storage.snapshots.Accept = n.snapshots.writeFailed, n.divergence.checkSnapshot
+	config.Storage.snapshots.OnUnreadable = func() { wake(n.snapshots.verifyNow) }
 	stable := &watchedStable{StableStore: config.Storage.store, disk: n.log.disk}
 	transport := n.newTransport()
 	if n.raft.Raft, err = n.log.disk.start(func() (*raft.Raft, error) {
@@ -189,7 +190,7 @@ func newNode(config Config, logger *slog.Logger) *Node {
 		env: e, raft: r, replica: state, identity: identity, handshakes: n.handshakes, rollback: n.rollback, leader: n.leader,
 		propose: n.Propose, status: n.ClusterStatus,
 	}
-	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log}
+	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log, verifyNow: make(chan struct{}, 1)}
 	n.snapshots.dueBytes.Store(config.Limits.LogBytes)
 	n.quota = &stateQuota{env: e, replica: state, memory: availableMemory("/")}
 	n.missing = &lossReports{env: e, replica: state}

@@ -18,15 +18,24 @@ func (s *snapshotter) watchSnapshots(bad []badSnapshot) {
 	verified := s.config.Storage.snapshots.Pinned()
 	ticker := time.NewTicker(s.config.SnapshotVerifyInterval)
 	defer ticker.Stop()
+	backoff := s.config.SnapshotInterval
 	for {
+		var again <-chan time.Time
 		if index, needed := s.verifySnapshots(verified); needed {
 			s.replaceSnapshot(s.living, index)
+			// That may have failed, and a snapshot that is hidden from Raft causes no further wakeup.
+			again = time.After(backoff)
+			backoff = min(2*backoff, s.config.SnapshotVerifyInterval)
+		} else {
+			backoff = s.config.SnapshotInterval
 		}
 		verified = ""
 		select {
 		case <-s.closing:
 			return
 		case <-ticker.C:
+		case <-again:
+		case <-s.verifyNow:
 		}
 	}
 }

@@ -46,6 +46,41 @@ func TestVerifySnapshots_ReplacesCorruptSnapshot(t *testing.T) {
 	})
 }
 
+// stopBeyondLog stops a follower, and compacts the entries that it needs next. The cluster must retain
+// only one trailing entry.
+func stopBeyondLog(t *testing.T, c *testCluster) (leader *Node, follower string) {
+	leader = c.leader()
+	follower = c.others(leader)[0].config.ID
+	c.stop(follower)
+	for _, id := range []string{"a", "b", "c"} {
+		mustRegister(t, leader, id)
+	}
+	if err := leader.TakeSnapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return leader, follower
+}
+
+func TestVerifySnapshots_FollowerNeedsCorruptSnapshot(t *testing.T) {
+	for file, damage := range map[string]func(*testing.T, string){"state.bin": spoil, "meta.json": truncate} {
+		simulateSubtest(t, file, func(t *testing.T) {
+			c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
+			leader, id := stopBeyondLog(t, c)
+			// A snapshot is named after its last entry and the time, which may not have advanced.
+			mustRegister(t, leader, "later")
+			store := leader.config.Storage.snapshots
+			damage(t, filepath.Join(store.Path(store.Newest()), file))
+			follower := c.start(id, c.peers)
+			c.eventually("the follower has caught up", func() bool {
+				return follower.replica.applied.Load() >= leader.replica.applied.Load()
+			})
+			if got := alarms(leader, watchdogSnapshot); got != 1 {
+				t.Errorf("the leader raised %v alarms, want 1", got)
+			}
+		})
+	}
+}
+
 // TestVerifySnapshots_IgnoresSnapshotBeingDeleted verifies a superseded snapshot that Raft has
 // partially deleted.
 func TestVerifySnapshots_IgnoresSnapshotBeingDeleted(t *testing.T) {

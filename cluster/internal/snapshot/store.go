@@ -32,6 +32,9 @@ const (
 type Store struct {
 	// OnFailure is called when a snapshot cannot be written to disk. It does nothing by default.
 	OnFailure func(error)
+	// OnUnreadable is called when Raft cannot open a snapshot, or misses the newest one because of its
+	// metadata. It must not block or call the store, and does nothing by default.
+	OnUnreadable func()
 	// Accept may reject a snapshot from the leader, given its last entry and its history.
 	Accept func(term, index uint64, history fsm.History) error
 	// Failpoint is called at the crash points of the store. It is nil except in fault-injection builds.
@@ -65,19 +68,23 @@ func NewStore(dir string, marks raft.StableStore) (*Store, error) {
 		return nil, err
 	}
 	return &Store{
-		OnFailure: func(error) {},
-		files:     files, all: all, dir: filepath.Join(dir, Dir), marks: marks, unreadable: make(map[string]bool),
+		OnFailure:    func(error) {},
+		OnUnreadable: func() {},
+		files:        files, all: all, dir: filepath.Join(dir, Dir), marks: marks, unreadable: make(map[string]bool),
 	}, nil
 }
 
 // List implements [raft.SnapshotStore]. It returns the snapshots that Raft may use, newest first.
 func (s *Store) List() ([]*raft.SnapshotMeta, error) {
-	metas, err := s.all.List()
+	kept, metas, err := s.scan()
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(kept) > 0 && kept[0].Damage != nil && !s.unreadable[kept[0].ID] {
+		s.OnUnreadable()
+	}
 	metas = slices.DeleteFunc(metas, func(meta *raft.SnapshotMeta) bool {
 		return s.unreadable[meta.ID] || s.starting && meta.ID != s.startFrom
 	})
@@ -89,6 +96,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, file, err := s.files.Open(id)
 	if err != nil {
+		s.OnUnreadable()
 		return nil, nil, err
 	}
 	return meta, sizedFile{file, meta.Size}, nil
@@ -178,13 +186,19 @@ func (s *Store) Path(id string) string { return filepath.Join(s.dir, id) }
 // All returns every snapshot on disk, newest first. That includes those with unreadable metadata,
 // which Raft would skip as if they had never existed.
 func (s *Store) All() ([]Info, error) {
+	kept, _, err := s.scan()
+	return kept, err
+}
+
+// scan returns the result of [Store.All], and the metadata that is readable.
+func (s *Store) scan() ([]Info, []*raft.SnapshotMeta, error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	metas, err := s.all.List()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var kept []Info
 	for _, entry := range entries {
@@ -203,7 +217,7 @@ func (s *Store) All() ([]Info, error) {
 		kept = append(kept, Info{ID: entry.Name(), Term: term, Index: index, Damage: errors.New("meta.json is unreadable")})
 	}
 	slices.SortFunc(kept, NewerFirst)
-	return kept, nil
+	return kept, metas, nil
 }
 
 // ParseName parses a snapshot name of Raft's form "term-index-milliseconds".
