@@ -206,3 +206,27 @@ func TestInstallSnapshot_CorruptTransferKeepsReadableSnapshots(t *testing.T) {
 		}
 	})
 }
+
+func TestClusterStatus_VoterThatNeedsASnapshotLowersTolerance(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		mended := make(chan struct{})
+		c := newTestCluster(t, 3, func(config *Config) {
+			config.TrailingLogs = 1
+			config.Transport = spoilingTransport{NetworkTransport: config.Transport.(*raft.NetworkTransport), mended: mended}
+		})
+		_, id := stopBeyondLog(t, c)
+		follower := c.start(id, c.peers)
+		c.eventually("the follower knows the leader", func() bool {
+			leader, _, _ := follower.Leader()
+			return leader != ""
+		})
+		if status, err := follower.ClusterStatus(t.Context()); err != nil || status.FailureTolerance != 0 {
+			t.Errorf("the tolerance is %d (%v), want 0", status.FailureTolerance, err)
+		}
+		close(mended)
+		c.eventually("the cluster tolerates a failure again", func() bool {
+			status, err := follower.ClusterStatus(t.Context())
+			return err == nil && status.FailureTolerance == 1
+		})
+	})
+}

@@ -33,6 +33,7 @@ func (n *Node) ownStatus() registry.NodeStatus {
 	if snapshots, err := n.config.Storage.snapshots.List(); err == nil && len(snapshots) > 0 {
 		snapshotIndex = snapshots[0].Index
 	}
+	firstLogIndex, _ := n.log.FirstIndex() // 0 stands for unknown
 	var lost registry.LostEntries
 	if all := n.config.Storage.lostEntries(); len(all) > 0 {
 		lost = all[0]
@@ -43,6 +44,7 @@ func (n *Node) ownStatus() registry.NodeStatus {
 		LastContactMs:     n.raft.lastContactMs(),
 		CommitIndex:       n.raft.CommitIndex(),
 		AppliedIndex:      n.replica.applied.Load(),
+		FirstLogIndex:     firstLogIndex,
 		LastLogIndex:      n.raft.LastIndex(),
 		SnapshotIndex:     snapshotIndex,
 		Revision:          p.Revision,

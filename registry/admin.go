@@ -251,6 +251,9 @@ type NodeStatus struct {
 	// DiskShortBytes is how much more disk space the node needs to space its snapshots by their
 	// size. It is 0 if the node has enough.
 	DiskShortBytes uint64 `json:"disk_short_bytes,omitempty"`
+	// FirstLogIndex is where the node's log begins, or 0 if it is empty. Releases up to 0.5.0 do not
+	// report it.
+	FirstLogIndex uint64 `json:"first_log_index,omitempty"`
 }
 
 // Credentials describes the certificates and tokens that a node knows about.

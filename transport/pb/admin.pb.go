@@ -891,8 +891,10 @@ type NodeStatus struct {
 	Snapshotting bool `protobuf:"varint,32,opt,name=snapshotting,proto3" json:"snapshotting,omitempty"`
 	// How much more disk space the node needs to space its snapshots by their size; 0 if it has enough.
 	DiskShortBytes uint64 `protobuf:"varint,33,opt,name=disk_short_bytes,json=diskShortBytes,proto3" json:"disk_short_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Where the node's log begins; 0 if it is empty. Releases up to 0.5.0 do not report it.
+	FirstLogIndex uint64 `protobuf:"varint,34,opt,name=first_log_index,json=firstLogIndex,proto3" json:"first_log_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -1152,6 +1154,13 @@ func (x *NodeStatus) GetSnapshotting() bool {
 func (x *NodeStatus) GetDiskShortBytes() uint64 {
 	if x != nil {
 		return x.DiskShortBytes
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetFirstLogIndex() uint64 {
+	if x != nil {
+		return x.FirstLogIndex
 	}
 	return 0
 }
@@ -2715,7 +2724,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xa0\t\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xc8\t\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2756,7 +2765,8 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\vvalue_store\x18\x1f \x01(\v2\x1d.holdfast.v1.ValueStoreStatusR\n" +
 	"valueStore\x12\"\n" +
 	"\fsnapshotting\x18  \x01(\bR\fsnapshotting\x12(\n" +
-	"\x10disk_short_bytes\x18! \x01(\x04R\x0ediskShortBytes\"u\n" +
+	"\x10disk_short_bytes\x18! \x01(\x04R\x0ediskShortBytes\x12&\n" +
+	"\x0ffirst_log_index\x18\" \x01(\x04R\rfirstLogIndex\"u\n" +
 	"\x10ValueStoreStatus\x12\x1d\n" +
 	"\n" +
 	"read_error\x18\x01 \x01(\tR\treadError\x12\x1f\n" +

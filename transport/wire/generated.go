@@ -2001,6 +2001,7 @@ func fillNodeStatus(out *pb.NodeStatus, in *registry.NodeStatus) {
 	out.Tzdata = in.TZData
 	out.Snapshotting = in.Snapshotting
 	out.DiskShortBytes = in.DiskShortBytes
+	out.FirstLogIndex = in.FirstLogIndex
 }
 
 func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
@@ -2041,6 +2042,7 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 		TZData:            m.Tzdata,
 		Snapshotting:      m.Snapshotting,
 		DiskShortBytes:    m.DiskShortBytes,
+		FirstLogIndex:     m.FirstLogIndex,
 	}
 }
 

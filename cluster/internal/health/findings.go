@@ -99,24 +99,36 @@ func (c *Checker) disconnected(m *registry.MemberStatus) bool {
 	return c.Status.Leader != "" && m.ID != c.Status.Leader && time.Duration(m.LastContactMs)*time.Millisecond > missedHeartbeats*c.Heartbeat
 }
 
+// needsSnapshot reports whether a responding member's log ends before the leader's begins. It cannot
+// acknowledge a write until it has installed a snapshot.
+func (c *Checker) needsSnapshot(m *registry.MemberStatus) bool {
+	leader := c.leader()
+	return leader != nil && leader.FirstLogIndex > 1 && m.LastLogIndex < leader.FirstLogIndex
+}
+
 func (c *Checker) quorum() {
 	var down []string
-	voters := 0
+	voters, catchingUp := 0, 0
 	for i := range c.Status.Members {
 		if m := &c.Status.Members[i]; m.Voter {
 			voters++
 			if m.Error != "" || c.disconnected(m) {
 				down = append(down, m.ID)
+			} else if c.needsSnapshot(m) {
+				catchingUp++
 			}
 		}
 	}
 	quorum, working := voters/2+1, voters-len(down)
-	c.Status.FailureTolerance = uint32(max(0, working-quorum))
+	// A voter that is catching up does not count as down, since it must not be restarted or replaced.
+	c.Status.FailureTolerance = uint32(max(0, working-catchingUp-quorum))
 	missing := strings.Join(down, ", ")
 	switch {
 	case working < quorum:
 		c.add(registry.SeverityCritical, "quorum", "", fmt.Sprintf("%d of %d voters are healthy, but a quorum requires %d", working, voters, quorum),
 			cmp.Or(c.Status.Waiting, "start "+missing+" with the existing data directories or, if those are lost, see: holdfast recover --help"))
+	case working-catchingUp < quorum:
+		c.add(registry.SeverityWarning, "quorum", "", "writes are stalled until a voter has installed a snapshot", "keep all nodes running, and start any that are down")
 	case voters == 1:
 		c.add(registry.SeverityNotice, "quorum", "", "the cluster has only one voter: losing its disk loses all data", "add two more nodes: holdfast cluster add --help")
 	case voters == 2:
@@ -145,7 +157,10 @@ func (c *Checker) members() {
 		if !m.Voter {
 			c.add(registry.SeverityNotice, "member", m.ID, "not a voter yet", "promote it once it has caught up: holdfast cluster add --id "+rules.ShellWord(m.ID)+" --addr "+rules.ShellWord(m.Addr))
 		}
-		if leader != nil && m.AppliedIndex+c.LagEntries < leader.AppliedIndex {
+		if m.Voter && c.needsSnapshot(m) {
+			c.add(registry.SeverityWarning, "lag", m.ID, "cannot acknowledge writes until it has installed a snapshot from the leader",
+				"stop no other node until it has caught up; if it does not, check its logs and those of "+c.Status.Leader)
+		} else if leader != nil && m.AppliedIndex+c.LagEntries < leader.AppliedIndex {
 			c.add(registry.SeverityWarning, "lag", m.ID, fmt.Sprintf("lagging %d log entries behind the leader", leader.AppliedIndex-m.AppliedIndex),
 				"check its disk and logs; if both are fine and the lag does not shrink, restart it")
 		}

@@ -15,6 +15,7 @@ func healthyChecker() *Checker {
 	status := &registry.ClusterStatus{ClusterID: "c", Leader: "n1"}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		status.Members = append(status.Members, registry.MemberStatus{ID: id, Addr: id + ":1", Voter: true, NodeStatus: registry.NodeStatus{
+			FirstLogIndex: 4000, LastLogIndex: 5000,
 			AppliedIndex: 5000, ClockMs: nowMs, WallMs: nowMs, Version: "v1", Format: 2, ReadsFormat: 2, StateBytes: 10 << 20, StateQuota: 100 << 20, LogAppendUs: 900,
 		}})
 	}
@@ -44,6 +45,11 @@ func TestFindings(t *testing.T) {
 			[]string{"warning quorum  the cluster has two voters"}, 0},
 		"no vote yet":     {func(_ *Checker, m []registry.MemberStatus) { m[2].Voter = false }, []string{"warning quorum  the cluster has two voters", "notice member n3 not a voter"}, 0},
 		"a follower lags": {func(_ *Checker, m []registry.MemberStatus) { m[2].AppliedIndex = 3000 }, []string{"warning lag n3 lagging 2000"}, 1},
+		"a voter needs a snapshot": {func(_ *Checker, m []registry.MemberStatus) { m[2].LastLogIndex = 3999 },
+			[]string{"warning lag n3 cannot acknowledge writes"}, 0},
+		"a voter needs a snapshot and another is down": {func(_ *Checker, m []registry.MemberStatus) { m[1].Error, m[2].LastLogIndex = "gone", 3999 },
+			[]string{"warning quorum  writes are stalled", "warning member n2 unreachable", "warning lag n3 cannot acknowledge writes"}, 0},
+		"a voter's log just reaches the leader's": {func(_ *Checker, m []registry.MemberStatus) { m[2].LastLogIndex = 4000 }, nil, 1},
 		"the state will be full next week": {func(c *Checker, m []registry.MemberStatus) {
 			m[0].StateFullMs, m[1].StateFullMs = uint64(c.Now.Add(7*day).UnixMilli()), uint64(c.Now.Add(day).UnixMilli())
 		},
