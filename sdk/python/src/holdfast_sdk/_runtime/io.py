@@ -10,6 +10,7 @@ import atexit
 import concurrent.futures
 import contextlib
 import contextvars
+import encodings.idna  # noqa: F401 - or the first request imports it, and a fork may copy that lock
 import functools
 import logging
 import os
