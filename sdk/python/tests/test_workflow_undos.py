@@ -118,6 +118,13 @@ def test_the_wait_leaves_time_for_the_undo(undo, limits, seconds):
     assert seconds_until(undo, STUCK, canceled=True, **limits) == seconds
 
 
+def test_a_sleep_outside_the_block_is_no_deadline():
+    async def both(run):
+        await asyncio.gather(in_block(step)(run), asyncio.sleep(30))
+
+    assert seconds_until(both, SLOW, canceled=True) == SLOW
+
+
 def test_a_child_that_waits_leaves_time_for_other_branches():
     async def both(run):
         await asyncio.gather(in_block(child)(run), asyncio.wait_for(run.step("other", nothing), 30))

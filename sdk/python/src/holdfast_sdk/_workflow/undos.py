@@ -45,9 +45,12 @@ class Undos:
         if self._has_queued_start():  # it stalls the other branches too
             yield from (timer.when() for timer in timers if timer.path.startswith(TIMEOUT))
         calls = [call for call in workflow.open.values() if self._cleans_up(call.context)]
-        if any(call.body for call in calls):  # a timer may be about to give up that step
-            yield from (timer.when() for timer in timers if self._cleans_up(timer.context))
-            yield from (call.due_at for call in calls if call.due_at)
+        if steps := [call for call in calls if call.body]:  # a timer may be about to give one up
+            due = [(timer.when(), timer.context) for timer in timers]
+            due += [(call.due_at, call.context) for call in calls if call.due_at]
+            # A cleanup block holds back the timers outside it, such as a background task's sleep.
+            in_blocks = all(call.context.get(cleanups) for call in steps)
+            yield from (at for at, context in due if context.get(cleanups) or not in_blocks)
 
     def _has_queued_start(self) -> bool:
         records, calls = self._workflow.records, self._workflow.calls
