@@ -178,7 +178,8 @@ async def undoes_a_step(run: Run, room: str) -> str:
     try:
         return await asyncio.wait_for(run.step("book", book, room), 60)
     except TimeoutError:
-        await run.step("release", release, room)
+        with run.cleanup():
+            await run.step("release", release, room)
         return "not booked"
     # endregion
 
