@@ -25,7 +25,9 @@ import (
 // expires if the cluster is unreachable.
 //
 // Errors: one that matches ctx.Err(), [registry.ErrInvalidArgument], [registry.ErrTerminal] if the
-// process has finished, and [registry.ErrNoLeader] if r is a [Client] that was closed.
+// process has finished, and [registry.ErrNoLeader] if r is a [Client] that was closed. A new lock
+// can also get the errors of a registration, as when the state is full. It stays registered after its
+// release, so use a bounded set of names.
 func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	options, err := newLeaseOptions(ttl, opts)
 	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
