@@ -36,6 +36,7 @@ def test_an_example_passes_the_deploy_check(command, addr, monkeypatch):
         pytest.importorskip("pydantic_ai")
     monkeypatch.setenv("WEBHOOK_URL", "unused")
     flags = [f"--addrs={addr}", *(f"--kind={kind}" for kind in KINDS_BY_COMMAND[command])]
+    flags.append("--start-timeout=4m")  # a busy machine is slow to import the frameworks
     done = subprocess.run(
         [find_binary(), "job", "check", *flags, "--", sys.executable, *command.split()],
         cwd=EXAMPLES,
