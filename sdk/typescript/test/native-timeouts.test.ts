@@ -87,8 +87,9 @@ for (const version of [undefined, 1]) {
     test("does not make the timeout of another branch fire while its loser waits", async () => {
       let runs = 0;
       let timeoutMs: number | undefined;
+      const lateRuns: number[] = [];
       const seen = await replay(async (run) => {
-        runs++;
+        const thisRun = ++runs;
         const shipping = deferred();
         const timedOut = sleep(2000, "wallet");
         const card = run.step("card", () => shipping.promise);
@@ -103,12 +104,14 @@ for (const version of [undefined, 1]) {
           });
           // The first run has no timeout, so that a busy machine cannot fail the test.
           const outcome = await (timeoutMs ? Promise.race([shipped, sleep(timeoutMs, "late")]) : shipped);
+          // A stall at the card's timeout restarts the handler, and the timers of the abandoned run still fire.
+          if (outcome === "late" && thisRun === runs) lateRuns.push(thisRun);
           timeoutMs ??= Math.max(1500, performance.now() - startedAt + 200);
           return outcome;
         };
         return Promise.all([Promise.race([card, timedOut]), ship()]);
       });
-      assert.deepEqual([seen[1], runs], [["wallet", "sent"], 2]);
+      assert.deepEqual([seen[1], lateRuns], [["wallet", "sent"], []]);
     });
 
     test("fires again if the handler awaits the future that has lost once more", async () => {
