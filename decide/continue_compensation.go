@@ -80,6 +80,7 @@ func undoneChildRefusal(childID, later string) *lifeRefusal {
 func unaskedChildRefusal(childID string) *lifeRefusal {
 	advice := fmt.Sprintf("would resume its child `%s`, which was spawned after a failure or cancellation and may be a compensation or fallback that is no longer needed. "+
 		"To discard it, use --from with the step or child that failed first, or with the first that was undone; the error of a plain continue names it. "+
+		"That also repeats later calls that have completed. "+
 		"If the child has to run in any case, continue it by its ID, and then repeat this call", childID)
 	return &lifeRefusal{reason: refusedUnsafe, advice: advice}
 }

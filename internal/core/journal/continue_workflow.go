@@ -180,6 +180,12 @@ func (p workflowPlan) discardFrom(name string, v verdict, resumesChild bool) {
 	case named >= 0: // the workflow has not seen the call's outcome, so no input depends on it
 		first = p.stoppingInput(v, start)
 		pending = pending[named:]
+		if pending[0].Sequence <= p.inherited {
+			// Other branches have got these results since the repair that kept the named one.
+			pending = slices.DeleteFunc(pending, func(event *plannedEvent) bool {
+				return event.Sequence > p.inherited && event.Entry.Kind == KindResult
+			})
+		}
 	default: // the call is still open, so the cut is where it began
 		first = slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
 		if first >= 0 && p.survivedItsWrite(p.events[start], p.inputs[first]) {

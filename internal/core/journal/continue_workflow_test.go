@@ -122,6 +122,16 @@ func TestContinueWorkflow_FromInheritedSpawn(t *testing.T) {
 	}
 }
 
+func TestContinueWorkflow_FromKeptResultKeepsWhatTheRepairHasRun(t *testing.T) {
+	job := endedWorkflow("")
+	job.PastLives = []registry.PastLife{{KeptEvents: 2}}
+	entries := workflowEntries("result notify1; result notify2; result pay1; turns pay1; result pay2")
+	p := planOf(t, job, registry.Continuation{From: "notify1"}, entries...)
+	if kept := keptSequences(p); !slices.Equal(kept, []uint64{3, 4, 5}) {
+		t.Errorf("kept %v", kept)
+	}
+}
+
 func TestContinueWorkflow_Children(t *testing.T) {
 	entries := workflowEntries("spawn a; spawn b; spawn c; failure a; failure b; turns a b; spawn refund")
 	p := planOf(t, endedWorkflow("refund", 5), registry.Continuation{}, entries...)

@@ -96,7 +96,7 @@ class Journal:
 
 
 class Continuation:
-    """Mirrors internal/core/journal/continue_workflow.go."""
+    """Mirrors internal/core/journal/continue_workflow.go, but for its use of generations."""
 
     def __init__(self, journal, verdict, start):
         self.discarded = set()

@@ -17,7 +17,7 @@ const maxInputs = 90;
 const shortWaitMs = 200;
 const keptAdvice =
   "accept its result with `job release --lenient`, or cancel with --force and continue --from it, " +
-  "which runs that step and all later ones again with new idempotency keys";
+  "which repeats it, all later steps and any still running, with new idempotency keys";
 
 export class Attempt {
   readonly replay: Replay;

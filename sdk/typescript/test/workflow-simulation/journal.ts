@@ -102,7 +102,7 @@ export class Journal {
   }
 }
 
-/** Mirrors internal/core/journal/continue_workflow.go. */
+/** Mirrors internal/core/journal/continue_workflow.go, but for its use of generations. */
 export class Continuation {
   readonly discarded = new Set<Entry>();
   readonly #journal: Journal;
