@@ -188,7 +188,7 @@ func (p workflowPlan) discardFrom(name string, v verdict, resumesChild bool) {
 		}
 	default: // the call is still open, so the cut is where it began
 		first = slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
-		if first >= 0 && p.survivedItsWrite(p.events[start], p.inputs[first]) {
+		if first >= 0 && p.survivedItsWrite(start, p.inputs[first]) {
 			first = p.stoppingInput(v, start)
 		}
 	}
@@ -219,13 +219,18 @@ func (p workflowPlan) endOf(name string) int {
 	return -1
 }
 
-// survivedItsWrite reports whether a continue has kept an entry, such as a spawn, but no input after it.
-// The entry may then be stored before the inputs that lead to its call.
-func (p workflowPlan) survivedItsWrite(event plannedEvent, next plannedInput) bool {
-	if !reusable(event.Entry) || event.Sequence > p.inherited {
+// survivedItsWrite reports whether [FromEnd] has kept the entry at an index, such as a spawn, but not the
+// input of its write. The entry is then stored before the inputs that lead to its call.
+func (p workflowPlan) survivedItsWrite(index int, next plannedInput) bool {
+	event := p.events[index]
+	// The calls of the first turn never had an input in their write.
+	afterFirstTurn := slices.ContainsFunc(p.events[:index], func(earlier plannedEvent) bool {
+		return len(earlier.Entry.Inputs) > 0 || earlier.Entry.Kind == KindResult && !earlier.Entry.HasDefaults()
+	})
+	if !reusable(event.Entry) || event.Sequence > p.inherited || !afterFirstTurn {
 		return false
 	}
-	return p.events[next.write].Sequence > p.inherited || next.is(KindContinued)
+	return p.events[next.write].Sequence > p.inherited || next.is(KindContinued) && next.outcome.Sequence > event.Sequence
 }
 
 // stoppingInput returns the index of the input after the event at start that would stop the workflow

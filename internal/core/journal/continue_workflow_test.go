@@ -100,19 +100,23 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 }
 
 func TestContinueWorkflow_FromInheritedSpawn(t *testing.T) {
+	const moved = "result paid; spawn report; "
 	const payment = "result pay; turns pay"
 	for name, c := range map[string]struct {
-		later     string
+		journal   string
 		inherited uint64
 		kept      []uint64
 	}{
-		"without its write": {payment, 1, []uint64{2, 3}},
-		"then canceled":     {payment + "; canceled work.cancel/2; turns work.cancel/2", 1, []uint64{2, 3}},
-		"twice":             {"continued work.continue/1; turns work.continue/1; " + payment, 5, []uint64{2, 3, 4, 5}},
-		"with its write":    {payment, 3, nil},
-		"not inherited":     {payment, 0, nil},
+		"without its write":  {moved + payment, 2, []uint64{3, 4}},
+		"after a kept turn":  {"result a; turns a; spawn report; " + payment, 3, []uint64{1, 2, 4, 5}},
+		"then canceled":      {moved + payment + "; canceled work.cancel/2; turns work.cancel/2", 2, []uint64{3, 4}},
+		"twice":              {moved + "continued work.continue/1; turns work.continue/1; " + payment, 6, []uint64{3, 4, 5, 6}},
+		"with its write":     {moved + payment, 4, nil},
+		"not inherited":      {moved + payment, 0, nil},
+		"of the first turn":  {"spawn report; " + payment, 1, nil},
+		"of a continue turn": {"result a; turns a; continued work.continue/2; spawn report; turns work.continue/2; " + payment, 7, []uint64{1, 2}},
 	} {
-		entries := workflowEntries("spawn report; " + c.later)
+		entries := workflowEntries(c.journal)
 		job := endedWorkflow("")
 		job.PastLives = []registry.PastLife{{KeptEvents: c.inherited}}
 		p := planOf(t, job, registry.Continuation{From: "report"}, entries...)
