@@ -91,7 +91,7 @@ type PastLife struct {
 	// if the job was continued before the cluster used storage format 3.
 	Epoch uint64 `codec:"11,omitempty,format=3" form:"epoch,omitempty"`
 	// IntactTrace is the sequence, in the next generation, of the last kept event up to which the job's
-	// trace has lost nothing. It is 0 before storage format 4. See spec 9.11.
+	// trace, or a workflow's order of turns, has lost nothing. It is 0 before storage format 4. See spec 9.11.
 	IntactTrace uint64 `codec:"12,omitempty,format=4" form:"intact_trace,omitempty"`
 	// AsNew means that its handler called [Conversations.ContinueAsNew]. It never finished, so State is
 	// running, and Epoch is one more than its own.

@@ -91,6 +91,8 @@ type plannedEvent struct {
 	reopened bool
 	// late marks a call that may have reacted to a cause; see markLate.
 	late bool
+	// afterCut marks an event of a workflow whose turn is discarded.
+	afterCut bool
 }
 
 // Continue plans the next generation of a finished job.
@@ -112,9 +114,11 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		p.events = append(p.events, plannedEvent{ProcessEvent: event, Entry: e})
 	}
 	if job.Runs.Workflow != "" && !how.Restart {
-		newWorkflowPlan(p, LastContinue(job).KeptEvents).discard(causesOf(job.Status.AwaitOutput).Verdict, how.From, children)
+		workflow := newWorkflowPlan(p, LastContinue(job))
+		workflow.discard(causesOf(job.Status.AwaitOutput).Verdict, how.From, children)
 		p.resetUnfinished(nowMs)
 		p.sortSpawned()
+		p.IntactTrace = workflow.countIntact()
 		return p
 	}
 	cut := len(p.events)

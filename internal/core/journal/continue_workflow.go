@@ -73,12 +73,12 @@ type workflowPlan struct {
 	*Plan
 	inputs  []plannedInput
 	journal *Journal
-	// inherited is the sequence of the last event that the previous continue has kept.
-	inherited uint64
+	// previous describes the previous continue.
+	previous registry.PastLife
 }
 
-func newWorkflowPlan(plan *Plan, inherited uint64) workflowPlan {
-	p := workflowPlan{Plan: plan, journal: New(), inherited: inherited}
+func newWorkflowPlan(plan *Plan, previous registry.PastLife) workflowPlan {
+	p := workflowPlan{Plan: plan, journal: New(), previous: previous}
 	outcomes := make(map[Path]*plannedEvent)
 	for i := range p.events {
 		e := p.events[i].Entry
@@ -160,7 +160,8 @@ func (p workflowPlan) cut(first int, survives func(*Entry) bool) {
 		if event.Entry.Kind == KindInterrupted {
 			return event.Entry.Turn > uint64(keptTurns)
 		}
-		return event.Sequence >= p.events[write].Sequence && !survives(event.Entry)
+		event.afterCut = event.Sequence >= p.events[write].Sequence
+		return event.afterCut && !survives(event.Entry)
 	})
 }
 
@@ -180,15 +181,15 @@ func (p workflowPlan) discardFrom(name string, v verdict, resumesChild bool) {
 	case named >= 0: // the workflow has not seen the call's outcome, so no input depends on it
 		first = p.stoppingInput(v, start)
 		pending = pending[named:]
-		if pending[0].Sequence <= p.inherited {
+		if pending[0].Sequence <= p.previous.KeptEvents {
 			// Other branches have got these results since the repair that kept the named one.
 			pending = slices.DeleteFunc(pending, func(event *plannedEvent) bool {
-				return event.Sequence > p.inherited && event.Entry.Kind == KindResult
+				return event.Sequence > p.previous.KeptEvents && event.Entry.Kind == KindResult
 			})
 		}
 	default: // the call is still open, so the cut is where it began
 		first = slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
-		if first >= 0 && p.survivedItsWrite(start, p.inputs[first]) {
+		if first >= 0 && p.survivedItsWrite(p.events[start], p.inputs[first]) {
 			first = p.stoppingInput(v, start)
 		}
 	}
@@ -219,18 +220,28 @@ func (p workflowPlan) endOf(name string) int {
 	return -1
 }
 
-// survivedItsWrite reports whether [FromEnd] has kept the entry at an index, such as a spawn, but not the
-// input of its write. The entry is then stored before the inputs that lead to its call.
-func (p workflowPlan) survivedItsWrite(index int, next plannedInput) bool {
-	event := p.events[index]
-	// The calls of the first turn never had an input in their write.
-	afterFirstTurn := slices.ContainsFunc(p.events[:index], func(earlier plannedEvent) bool {
-		return len(earlier.Entry.Inputs) > 0 || earlier.Entry.Kind == KindResult && !earlier.Entry.HasDefaults()
-	})
-	if !reusable(event.Entry) || event.Sequence > p.inherited || !afterFirstTurn {
+// survivedItsWrite reports whether [FromEnd] has kept an entry, such as a spawn, but no input after it.
+// The entry is then stored before the inputs that lead to its call.
+func (p workflowPlan) survivedItsWrite(event plannedEvent, next plannedInput) bool {
+	if !reusable(event.Entry) || !event.Entry.followsGap(p.previous) {
 		return false
 	}
-	return p.events[next.write].Sequence > p.inherited || next.is(KindContinued) && next.outcome.Sequence > event.Sequence
+	return p.events[next.write].Sequence > p.previous.KeptEvents || next.is(KindContinued)
+}
+
+// countIntact counts the kept events before the first one that this or an earlier cut has moved.
+func (p workflowPlan) countIntact() (count uint64) {
+	for _, event := range p.events {
+		if event.discarded {
+			continue
+		}
+		// A signal has no place among the turns, and continue-as-new carries signals too.
+		if (event.afterCut || event.Entry.followsGap(p.previous)) && event.Entry.Kind != KindSignal {
+			break
+		}
+		count++
+	}
+	return count
 }
 
 // stoppingInput returns the index of the input after the event at start that would stop the workflow

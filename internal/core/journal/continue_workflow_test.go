@@ -100,28 +100,45 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 }
 
 func TestContinueWorkflow_FromInheritedSpawn(t *testing.T) {
-	const moved = "result paid; spawn report; "
 	const payment = "result pay; turns pay"
 	for name, c := range map[string]struct {
-		journal   string
-		inherited uint64
-		kept      []uint64
+		later             string
+		intact, inherited uint64
+		kept              []uint64
 	}{
-		"without its write":  {moved + payment, 2, []uint64{3, 4}},
-		"after a kept turn":  {"result a; turns a; spawn report; " + payment, 3, []uint64{1, 2, 4, 5}},
-		"then canceled":      {moved + payment + "; canceled work.cancel/2; turns work.cancel/2", 2, []uint64{3, 4}},
-		"twice":              {moved + "continued work.continue/1; turns work.continue/1; " + payment, 6, []uint64{3, 4, 5, 6}},
-		"with its write":     {moved + payment, 4, nil},
-		"not inherited":      {moved + payment, 0, nil},
-		"of the first turn":  {"spawn report; " + payment, 1, nil},
-		"of a continue turn": {"result a; turns a; continued work.continue/2; spawn report; turns work.continue/2; " + payment, 7, []uint64{1, 2}},
+		"without its write":      {payment, 0, 1, []uint64{2, 3}},
+		"then canceled":          {payment + "; canceled work.cancel/2; turns work.cancel/2", 0, 1, []uint64{2, 3}},
+		"twice":                  {"continued work.continue/1; turns work.continue/1; " + payment, 0, 5, []uint64{2, 3, 4, 5}},
+		"with its write":         {payment, 0, 3, nil},
+		"not inherited":          {payment, 0, 0, nil},
+		"after a plain continue": {payment, 1, 1, nil},
 	} {
-		entries := workflowEntries(c.journal)
+		entries := workflowEntries("spawn report; " + c.later)
 		job := endedWorkflow("")
-		job.PastLives = []registry.PastLife{{KeptEvents: c.inherited}}
+		job.PastLives = []registry.PastLife{{IntactTrace: c.intact, KeptEvents: c.inherited}}
 		p := planOf(t, job, registry.Continuation{From: "report"}, entries...)
 		if got := keptSequences(p); !slices.Equal(got, c.kept) {
 			t.Errorf("%s: kept %v, want %v", name, got, c.kept)
+		}
+	}
+}
+
+func TestContinueWorkflow_RecordsWhereEntriesHaveMoved(t *testing.T) {
+	entries := workflowEntries("signal s; result a; turns a; failure b; turns b; spawn report; turns")
+	for name, c := range map[string]struct {
+		from     string
+		previous registry.PastLife
+		intact   uint64
+	}{
+		"no cut":          {intact: 5},
+		"a cut":           {from: FromEnd, intact: 3},
+		"an earlier cut":  {previous: registry.PastLife{IntactTrace: 1, KeptEvents: 2}, intact: 1},
+		"continue-as-new": {previous: registry.PastLife{AsNew: true, KeptEvents: 1}, intact: 5},
+	} {
+		job := endedWorkflow("", 4)
+		job.PastLives = []registry.PastLife{c.previous}
+		if got := planOf(t, job, registry.Continuation{From: c.from}, entries...).IntactTrace; got != c.intact {
+			t.Errorf("%s: %d events are intact, want %d", name, got, c.intact)
 		}
 	}
 }
