@@ -130,14 +130,6 @@ func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[
 	})
 }
 
-func (c *call) dueTime(timer journal.Path) (time.Time, error) {
-	start := c.replay.Start(timer)
-	if start == nil {
-		return time.Time{}, c.missing(timer, "start")
-	}
-	return timeOf(start.DueMs()), nil
-}
-
 // OnSignal starts a wait for a signal that is sent with [Signal]. When it is awaited, it takes the
 // oldest signal of that name that no other wait has taken, even one that arrived earlier.
 //

@@ -21,12 +21,6 @@ func (p *pass) droppedSteps(of *stepRun) (names []string) {
 	return journal.FirstNames(names)
 }
 
-func (r *Run) warnOfDropped(names []string) {
-	if len(names) > 0 {
-		r.warn(rules.WarningStepDropped, fmt.Sprintf("calls were dropped because the function that started them returned: %q: wait for its goroutines", names))
-	}
-}
-
 // noteDropped is called for a step or spawn that has failed with err.
 func (c *call) noteDropped(ctx context.Context, name string, err error) {
 	if err != errReturned {

@@ -253,11 +253,6 @@ func (c *call) recordStart(ctx context.Context, entry *journal.Entry) error {
 	return err
 }
 
-// missing ends the attempt because an outcome refers to an event that is not in the journal.
-func (c *call) missing(path journal.Path, what string) error {
-	return c.end(Code(FailureStepChanged, fmt.Errorf("the journal has the outcome of %q, but not its %s", path, what)))
-}
-
 // takenValue decodes the signal or answer that an outcome refers to.
 func takenValue[T any](_ context.Context, c *call, outcome *journal.Entry) (none T, err error) {
 	taken := c.replay.Taken(outcome)

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt, answers answerCheck) *Future[T] {
@@ -60,26 +61,8 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	})
 }
 
-// round is one sending of a question. There is another after each answer that does not decode.
-type round struct {
-	path      journal.Path
-	n, number uint64
-	untilMs   int64
-}
-
 func (r round) check(c *call) progress {
 	return progressOf(jobs.CheckQuestion(c.replay.Journal, r.path, r.number, uint64(max(0, r.untilMs)), c.run.journal.nowMs()))
-}
-
-// send sends the round unless its time is over, and returns its deadline.
-func (r round) send(ctx context.Context, run *Run, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
-	if !journal.KeepsDeadline(&run.process, r.n, previous.untilMs) {
-		return now.Add(within).UnixMilli(), send(ctx, r.number)
-	}
-	if now.UnixMilli() >= previous.untilMs {
-		return previous.untilMs, nil
-	}
-	return previous.untilMs, send(ctx, r.number)
 }
 
 // awaitAnswer returns the first answer that decodes, or the expiry. open starts the next round.
@@ -132,18 +115,26 @@ func (c *call) awaitClosing(ctx context.Context, r round) (progress, error) {
 	return p, c.workerError(err)
 }
 
-// mayBeOpen reports whether a job has asked a question, and has not given it up since.
-func mayBeOpen(ctx context.Context, r registry.Registry, id string, number uint64) (open bool, err error) {
-	var asked rules.Round
-	_, err = lastEvent(ctx, r, id, EventStep, func(event registry.ProcessEvent) bool {
-		entry := journal.Parse(&event)
-		if entry == nil || !entry.Asks(number) {
-			open = open && !asked.EndedBy(&event)
-			return false
+// openRound replays or records the entry that opens a round of a question.
+func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, answers answerCheck) (*journal.Entry, error) {
+	if start := c.replay.Round(r.path, r.n); start != nil {
+		return start, nil
+	}
+	if stored.Schema == nil {
+		stored.Schema = valuecheck.SchemaOf(answers.typ)
+	}
+	err := stored.Check()
+	if err == nil && answers.rejects(c) {
+		err = answers.checkType()
+	}
+	if err != nil {
+		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", r.path, err)))
+	}
+	if stored.Validated || stored.Approvers != nil {
+		if err := c.checkEnforced(ctx, stored); err != nil {
+			return nil, err
 		}
-		asked, _ = rules.RoundOf(&event)
-		open = true
-		return true
-	})
-	return open, err
+	}
+	start := jobs.NewRound(r.path, r.n, stored)
+	return start, c.recordStart(ctx, start)
 }

@@ -3,7 +3,6 @@ package work
 import (
 	"fmt"
 	"log/slog"
-	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -363,17 +362,6 @@ func (r *Run) replayTimeout() time.Duration {
 		return min(r.worker.delays.timeout, limit/8)
 	}
 	return r.worker.delays.timeout
-}
-
-// longestWait returns how long a wait of the replay may last that began some time ago. An attempt that timed out
-// instead would count as a failure, and hide the divergence.
-func (r *Run) longestWait(ago time.Duration) time.Duration {
-	limit := durationOf(r.process.Policy.AttemptMs)
-	if limit == 0 {
-		return math.MaxInt64
-	}
-	left := limit - limit/20 - (r.worker.clock() - ago - r.began)
-	return left / 5 * 4
 }
 
 // attemptEndsSoon reports whether less than a quarter of the attempt timeout is left.

@@ -404,5 +404,3 @@ func (t *turn) signal() {
 	default:
 	}
 }
-
-func durationOf(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

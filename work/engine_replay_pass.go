@@ -3,10 +3,7 @@ package work
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -74,9 +71,6 @@ type pass struct {
 	failedStep string
 }
 
-// errReturned stops the goroutines that outlive their handler or step.
-var errReturned = errors.New("the handler or step that this call belongs to has already returned")
-
 // begin makes p the current pass, and returns the handler's context.
 func (p *pass) begin(run *Run) context.Context {
 	strict, leased := rules.Strict(&run.process), run.lease.Context()
@@ -124,13 +118,6 @@ func (p *pass) enterHandler(ctx context.Context) context.Context {
 	return &watchedContext{ctx, p.contextChecks}
 }
 
-func (p *pass) notify() {
-	if p.changed != nil {
-		close(p.changed)
-		p.changed = nil
-	}
-}
-
 func (p *pass) nextChange() <-chan struct{} {
 	if p.changed == nil {
 		p.changed = make(chan struct{})
@@ -144,15 +131,6 @@ func (p *pass) waitUntil(done func() bool) {
 		changed := p.nextChange()
 		p.run.journal.unlocked(func() { <-changed })
 	}
-}
-
-// halt stops the pass, and returns the first reason. Steps in flight may still finish and record.
-func (p *pass) halt(reason error) error {
-	if p.stop == nil {
-		p.stop = reason
-		p.notify()
-	}
-	return p.stop
 }
 
 // finish ends the pass after the handler has returned err. It returns the next pass, or nil and the
@@ -266,85 +244,4 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 // isFinal reports whether what the handler has returned rules out a retry.
 func (p *pass) isFinal(err error) bool {
 	return err == nil || errors.Is(err, errFinal) || p.replay != nil && len(p.replay.Causes(stepErrorPaths(err))) > 0
-}
-
-// warnOnce logs a problem of the handler's code once per worker and job kind. It expects the journal's lock.
-func (r *Run) warnOnce(message, step string) {
-	kind := r.process.Identity.Kind
-	if _, warned := r.worker.warned.LoadOrStore([2]string{message, kind}, true); !warned {
-		r.logAfterUnlock(slog.LevelWarn, message, "kind", kind, "step", step)
-	}
-}
-
-// maxWarnings keeps a loop from filling the journal with the warnings of one code.
-const maxWarnings = 5
-
-// warn logs a problem of the handler's code, and shows it on the job. It expects the journal's lock.
-func (r *Run) warn(code, message string) {
-	j := &r.journal
-	if j.warnings == nil {
-		j.warnings = make(map[string]int)
-	}
-	j.warnings[code]++
-	if j.warnings[code] <= maxWarnings {
-		r.logAfterUnlock(slog.LevelWarn, message, "code", code)
-		r.recordWarning(code, message)
-	}
-}
-
-// recordWarning ignores errors, since a warning is no reason to lose a result.
-func (r *Run) recordWarning(code, message string) {
-	if err := r.record(r.lease.Context(), journal.Warning(code, message)); err != nil {
-		r.logAfterUnlock(slog.LevelDebug, "failed to record job warning", "error", err)
-	}
-}
-
-// unusedSteps lists the recorded steps and waits that the handler has not reached.
-func (p *pass) unusedSteps() (names []string) {
-	if p.run.readJournal(p.run.lease.Context(), 1) != nil {
-		return nil
-	}
-	if p.replay == nil {
-		p.startReplay()
-	}
-	for _, entry := range p.replay.Unreached() {
-		if !strings.HasPrefix(entry.Name, rules.AskedStep) && entry.Kind != journal.KindJoined && entry.Kind != journal.KindSelected {
-			names = append(names, strings.TrimPrefix(entry.Path.String(), rules.QuestionStep))
-		}
-	}
-	return journal.FirstNames(names)
-}
-
-func (p *pass) startReplay() {
-	j := &p.run.journal
-	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepRun]bool)
-	p.resolving = make(map[journal.Path]bool)
-}
-
-// reportUnused logs the recorded steps that do not fit the handler, and shows them on the job. It is
-// for the attempt that succeeds: only then is it known that the handler will not ask for them.
-func (r *Run) reportUnused() {
-	hasSteps := func(t registry.ProcessEventType) bool { return t.Name == EventStep }
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.lastRead == 0 && (r.attempt == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
-		return
-	}
-	r.warnOfDropped(j.pass.dropped)
-	report := func(message string, names []string) {
-		if len(names) == 0 {
-			return
-		}
-		r.logAfterUnlock(slog.LevelWarn, message, "steps", names)
-		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
-	}
-	report(journal.UnreachedWarning, j.pass.unusedSteps())
-	if replay := j.pass.replay; replay != nil {
-		undelivered := j.pass.root.signals.report(replay.Journal).Undelivered
-		if warning := replay.UnreadWarning(undelivered); warning != nil {
-			r.recordWarning("", warning.Error.Message)
-		}
-	}
-	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.reshaped))
 }

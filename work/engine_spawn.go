@@ -14,32 +14,6 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
-	r.Parent = cmp.Or(r.Parent, new(registry.ParentLink))
-	return r.Parent
-}
-
-// newChild builds the registration of a child, except for its name.
-func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
-	var id string
-	inherit := func(child *registry.ProcessRegistration) {
-		jobs.Inherit(child, &r.process, nowMs())
-		id = child.ID
-	}
-	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
-	if err != nil {
-		return child, err
-	}
-	if child.ID != id || child.Provenance.CausedBy != nil {
-		return child, errors.New("a child is identified by its name: leave out work.ID and work.CausedBy")
-	}
-	if rules.Merges(&child) {
-		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
-	}
-	err = jobs.Adopt(&child, &r.process)
-	return child, err
-}
-
 const (
 	// spawnDelay is how long after a Spawn the pending children are registered, unless another call
 	// needs them sooner or another Spawn follows.
@@ -143,20 +117,6 @@ func (p *pass) registerPending(ctx context.Context) error {
 	})
 }
 
-func spawnError(err error) error {
-	switch {
-	case err == ErrWaiting: // the attempt has yielded, and its replay spawns them
-		return err
-	case journal.NeverStored(err):
-		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
-	case errors.Is(err, registry.ErrPermissionDenied):
-		return Code(FailureSpawnDenied, fmt.Errorf("cannot spawn children: %w: %s", err, journal.SpawnDeniedAdvice))
-	case errors.Is(err, registry.ErrUnsupported):
-		return fmt.Errorf("work.Spawn needs a cluster with storage format 3, or a later one for some options: upgrade all nodes (%w)", err)
-	}
-	return fmt.Errorf("cannot spawn children: %w", err)
-}
-
 // settlePending is called before an entry is written. A step must not get an outcome without its
 // children, because a replay would not spawn them again.
 func (c *call) settlePending(ctx context.Context, entry *journal.Entry) error {
@@ -168,4 +128,27 @@ func (c *call) settlePending(ctx context.Context, entry *journal.Entry) error {
 		return c.end(err)
 	}
 	return nil
+}
+
+// beginSpawn calls the Submit hooks for a child, and then repeats the checks before its start, because
+// anything may have happened meanwhile.
+func (c *call) beginSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration) error {
+	var ends submitEnds
+	c.run.journal.unlocked(func() { _, ends = beginSubmit(ctx, child) })
+	if err := c.prepareSpawn(ctx, path, child, nil); err != nil {
+		c.run.journal.mu.afterUnlock(func() { ends.call(Job{}, err) })
+		return err
+	}
+	if c.submitEnds == nil {
+		c.submitEnds = make(map[string]submitEnds)
+	}
+	c.submitEnds[child.ID] = ends
+	return nil
+}
+
+func (c *call) childProgress(id string) progress {
+	if child, ok := c.run.journal.children.finished[id]; ok {
+		return progress{WaitState: jobs.WaitState{Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}}, done: true, failed: child.Failed()}
+	}
+	return progressOf(jobs.WaitState{Condition: jobs.ChildCondition(id)})
 }

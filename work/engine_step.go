@@ -1,45 +1,13 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"reflect"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
-
-func stepErrorOf(entry *journal.Entry) error {
-	return &StepError{Step: entry.Path.Awaited().String(), Code: entry.Error.Code, Message: entry.Error.Message, path: entry.Path}
-}
-
-// stepErrorPaths returns the paths of all step errors that err wraps.
-func stepErrorPaths(err error) (paths []journal.Path) {
-	for _, wrapped := range errorTree(err) {
-		if failed, ok := wrapped.(*StepError); ok && failed != nil {
-			paths = append(paths, failed.path)
-		} else if items, ok := wrapped.(*mapError); ok {
-			paths = append(paths, items.paths...)
-		}
-	}
-	return paths
-}
-
-// errorTree returns err and all errors that it wraps, in the order in which errors.Is visits them.
-func errorTree(err error) []error {
-	switch wrapper := err.(type) {
-	case nil:
-		return nil
-	case interface{ Unwrap() []error }:
-		tree := []error{err}
-		for _, wrapped := range wrapper.Unwrap() {
-			tree = append(tree, errorTree(wrapped)...)
-		}
-		return tree
-	}
-	return append([]error{err}, errorTree(errors.Unwrap(err))...)
-}
 
 // claim uses a name, and returns its recorded outcome or nil.
 func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal.Kind) (*journal.Entry, error) {
@@ -102,14 +70,6 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 		return *new(T), err
 	}
 	return value, nil
-}
-
-func optionsOf[T any](c *call, opts []StepOption) *stepOptions {
-	o := &stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
-	for _, opt := range opts {
-		opt(o)
-	}
-	return o
 }
 
 // runToOutcome runs a step's function until it has a result or a final failure, and records that.
@@ -316,47 +276,6 @@ func (c *call) noteRetry(s *stepRun) {
 	}
 }
 
-// callFunction calls a step's function, cancels ctx, and waits for the inner calls that the function has left running.
-func (c *call) callFunction(ctx context.Context, cancel func(), s *stepRun, fn func(context.Context) (any, error), timeout time.Duration) (value any, timedOut bool, err error) {
-	defer cancel()
-	if timeout != 0 {
-		var stop context.CancelFunc
-		ctx, stop = context.WithTimeout(ctx, timeout)
-		defer stop()
-		defer c.watchTimeout(s, timeout)()
-	}
-	exited := false
-	defer func() {
-		if exited { // by runtime.Goexit, so the caller never learns the outcome
-			c.end(errGoexit)
-		}
-	}()
-	c.runStep(ctx, s, s.path.String(), 0, func(ctx context.Context) {
-		defer func() {
-			if panicked := recover(); panicked != nil {
-				err = panicError(panicked)
-			}
-		}()
-		exited = true
-		value, err = fn(ctx)
-		probeError(err)
-	})
-	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
-	var dropped []string
-	s.succeeded = err == nil
-	if s.calls > 0 && s.succeeded {
-		dropped = c.droppedSteps(s)
-	}
-	cancel()
-	if s.calls > 0 {
-		c.removeInFlight()
-		c.waitUntil(func() bool { return s.calls == 0 })
-		c.inFlight++
-	}
-	c.run.warnOfDropped(dropped)
-	return value, timedOut, err
-}
-
 // maxBackoffsMs is how long the backoffs of one attempt wait in the worker, in total.
 const maxBackoffsMs = 5000
 
@@ -379,4 +298,26 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 		return !plan.NeedsClaim && j.nowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
 	}
 	return c.block(ctx, w)
+}
+
+// storeCallFirst makes a SQL step store the trace before it runs, if the journal would not show it
+// otherwise. After a crash, only the step itself can find its row, so a replay has to enter the steps
+// around it, even if their context is done.
+func (c *call) storeCallFirst() {
+	if c.step.parent != nil && !c.replay.HasInnerCalls(c.step.path) {
+		c.mustStore = c.run.journal.trace.Len()
+	}
+}
+
+// holdIfCommitted is called with the interruption of a call that a replay was holding. A SQL step that has
+// committed belongs to the job's path after all, so it waits for its turn instead.
+func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOptions, interruption error) error {
+	if o.Database == nil || c.run.worker.checking != nil {
+		return interruption
+	}
+	result, err := c.findResult(ctx, o.Database, path)
+	if result == nil {
+		return cmp.Or(err, interruption)
+	}
+	return c.announce(context.WithoutCancel(ctx), path)
 }

@@ -1,7 +1,6 @@
 package work
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/probe"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -209,45 +207,6 @@ func (c *call) load(ctx context.Context) error {
 	return nil
 }
 
-// read brings the journal up to date. A named call, or one in a job that cleans up, does so even if
-// ctx is done, because it still returns recorded outcomes.
-func (c *call) read(ctx context.Context, number uint64) error {
-	j := &c.run.journal
-	if j.lastRead >= number {
-		return nil
-	}
-	if !c.named && !c.run.cleansUp() {
-		return c.run.readJournal(ctx, number)
-	}
-	ctx = c.run.whileLeased(ctx)
-	var err error
-	j.unlocked(func() {
-		err = c.run.store(ctx, func(ctx context.Context) error {
-			j.mu.Lock()
-			defer j.mu.Unlock()
-			return c.run.readJournal(ctx, number)
-		})
-	})
-	return c.workerError(err)
-}
-
-// end ends the attempt, and returns the error for the handler.
-func (c *call) end(reason error) error {
-	for s := c.step; s != nil; s = s.parent {
-		s.stopped = true
-	}
-	return c.halt(reason)
-}
-
-// workerError handles an error that is not the step's. After a named call it ends the attempt, so that a
-// handler cannot mistake it for a failure and fall back.
-func (c *call) workerError(err error) error {
-	if err != nil && c.named {
-		return c.end(err)
-	}
-	return err
-}
-
 // mayProceed is called before anything that the journal does not have yet. key identifies the call
 // across passes.
 func (c *call) mayProceed(key string) error {
@@ -256,17 +215,6 @@ func (c *call) mayProceed(key string) error {
 		c.noteLate(key)
 	}
 	return c.stopError()
-}
-
-// stopError returns the error that has ended the attempt, or nil.
-func (c *call) stopError() error {
-	if c.stop != nil {
-		return c.end(c.stop)
-	}
-	if c.named {
-		return c.workerError(c.run.abortReason())
-	}
-	return nil
 }
 
 // errInterrupted reports that the caller's context has interrupted a named call.
@@ -350,24 +298,6 @@ func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 	return c.writeError(entry, c.run.record(ctx, entry))
 }
 
-// writeError handles the error, if any, with which an entry was not stored.
-func (c *call) writeError(entry *journal.Entry, err error) error {
-	if entry.Child != "" && errors.Is(err, registry.ErrLifeEnded) {
-		c.run.journal.children.forgetFailures()
-		return errChildContinued
-	}
-	if entry.Prompt != nil && journal.NeverStored(err) {
-		return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", entry.Path, err)))
-	}
-	if entry.Prompt != nil && errors.Is(err, registry.ErrUnsupported) {
-		return c.end(Code(FailureUnsupported, err))
-	}
-	if journal.NeverStored(err) {
-		err = c.run.unstorableResult(cmp.Or(entry.Name, entry.Path.String()), err)
-	}
-	return c.workerError(err)
-}
-
 // interrupt returns the error of a call whose context is done. It is recorded only if the function
 // that made the call carries on, so that a handler which returns it can be retried.
 func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool) error {
@@ -435,31 +365,6 @@ func (c *call) delayFailure(ctx context.Context, entry *journal.Entry) {
 	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
 		c.run.journal.unlocked(func() { retry.Sleep(ctx, c.run.worker.delays.scale(delay)) })
 	}
-}
-
-// runStep calls a step's function. name and index identify it for `holdfast break`.
-func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint64, fn func(context.Context)) {
-	s.pass, s.parent, s.depth, s.ctx = c.pass, c.step, c.step.depth+1, ctx
-	s.call = c
-	c.running[s] = true
-	s.began = time.Now()
-	defer func() {
-		s.tookMs = uint64(time.Since(s.began).Milliseconds())
-		s.returned = true
-		if s.calls > 0 {
-			c.inFlight++ // the inner calls no longer stand in for this one
-		}
-		delete(c.running, s)
-	}()
-	c.run.journal.unlocked(func() {
-		c.run.reclaimSlot() // another branch may have lent it since prepareStart
-		if c.observed != nil {
-			ctx = c.observed.begin(ctx, c.run)
-		}
-		c.run.reportToChaos(probe.StepBegan, name, int(index))
-		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
-		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{step: s, path: s.path})) })
-	})
 }
 
 // errDryRun makes a call of a dry run return a zero value.

@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -15,19 +14,6 @@ import (
 
 func (o *stepOptions) needsPermit() bool {
 	return len(o.permit.LimitKeys) > 0 || len(o.permit.Estimate) > 0 || o.permit.Once
-}
-
-// meter is the permit and the usage of one run of a step. Its Run is 0 if it has no permit.
-type meter struct {
-	registry.PermitRequest
-	reported []registry.Amount
-	settled  bool
-	// after is the last failure before the request. The step is no reaction to one during its wait.
-	after journal.Path
-}
-
-func (m *meter) settlement() journal.Settlement {
-	return journal.Settlement{Run: m.Run, Usage: journal.UnitsOf(rules.Charge(m.Estimate, m.reported)), Once: m.Once}
 }
 
 // permitWaits has the steps of an attempt that wait for permits. The journal's lock guards it.
@@ -182,46 +168,4 @@ func (r *Run) pollPermits() {
 		}
 	}
 	j.permits.polling = false
-}
-
-// releaseUsed settles a run that has started and has no entry, unless there is nothing to settle.
-func (r *Run) releaseUsed(ctx context.Context, m *meter) {
-	if !m.settled && (m.Run > 0 || len(m.reported) > 0) {
-		settlement := m.settlement()
-		settlement.Suspended = r.journal.pass.stop == ErrWaiting
-		r.release(ctx, m, settlement)
-	}
-}
-
-// release ignores errors, because the end of the lease settles the permit at its estimate.
-func (r *Run) release(ctx context.Context, m *meter, settlement journal.Settlement) {
-	m.settled = true
-	if settlement.Run == 0 {
-		settlement.Run = r.journal.permits.nextRun()
-	}
-	_ = r.record(ctx, journal.Release(journal.Path(m.Path), r.granted.FencingToken, settlement))
-}
-
-// releaseRunningSteps stores the usage of the steps that outlive the attempt, such as those around the waits
-// of a suspended handler.
-func (r *Run) releaseRunningSteps(ctx context.Context) {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
-	p := r.journal.pass
-	if p == nil {
-		return
-	}
-	var meters []*meter
-	for s := range p.running {
-		if s.counted || len(s.meter.reported) == 0 {
-			continue
-		}
-		if s.calls == 0 { // it is still working, and may report more
-			s.meter.reported = rules.MergeAmounts(s.meter.reported, s.meter.Estimate, func(used, estimate uint64) uint64 { return max(used, estimate) })
-		}
-		meters = append(meters, s.meter)
-	}
-	for _, m := range meters {
-		r.releaseUsed(ctx, m)
-	}
 }

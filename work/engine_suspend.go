@@ -2,12 +2,9 @@ package work
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -314,38 +311,4 @@ func (p *pass) suspend(parking *parking) {
 	} else {
 		p.cancel(p.halt(ErrWaiting))
 	}
-}
-
-// parking is what a suspended job waits for. fallback is for a registry that does not accept the jobs of
-// AwaitChild and AwaitChildren as children.
-type parking struct{ preferred, fallback registry.Parking }
-
-// write suspends the job, without what the cluster's storage format lacks.
-func (p *parking) write(ctx context.Context, lease *client.Lease) error {
-	park := func(parking registry.Parking) error {
-		if err := lease.Park(ctx, parking); !errors.Is(err, registry.ErrUnsupported) {
-			return err
-		}
-		parking.Provisional, parking.Signals, parking.Questions = false, nil, nil
-		return lease.Park(ctx, parking)
-	}
-	err := park(p.preferred)
-	if len(p.preferred.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
-		return park(p.fallback)
-	}
-	return err
-}
-
-// checkSuspendable returns an error if the job cannot start again after a wait, or would repeat a step whose
-// result could not be recorded.
-func (r *Run) checkSuspendable() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.unstorable != nil {
-		return r.unstorable
-	}
-	if jobs.AtMostOnce(&r.process) {
-		return Fail(FailureCannotWait, fmt.Errorf("%v, or wait in the worker with client.AwaitEvent", jobs.ErrAtMostOnce))
-	}
-	return nil
 }

@@ -2,14 +2,9 @@ package work
 
 import (
 	"context"
-	"errors"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
-
-// errTimedOut ends an attempt whose job has exceeded its [Timeout]. The leader fails the job once
-// the lease is released.
-var errTimedOut = errors.New("the job timed out")
 
 // checkTotalTimeout keeps a step from beginning after the job's timeout. It first waits for the steps
 // that are running, because an error could make an errgroup cancel them.

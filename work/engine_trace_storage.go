@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // This file stores the trace with the journal's entries. Each write has all the events that are not known
@@ -72,4 +73,24 @@ func (r *Run) attachTrace(ctx context.Context, carrier *journal.Entry, write fun
 	}
 	trace.MarkStored(n)
 	return nil
+}
+
+func (r *Run) loadTrace() {
+	r.journal.trace = r.journal.entries.Trace(journal.LastContinue(&r.process))
+	r.journal.trace.Strict = rules.Strict(&r.process)
+}
+
+// record stores an entry. The effect has already happened, so it keeps trying for as long as the
+// lease is trusted, even if ctx is done.
+func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
+	return r.withTrace(ctx, entry, func() error { return r.append(ctx, entry) })
+}
+
+// recordSome stores as many of the writes as fit into one atomic batch, and returns their number.
+func (r *Run) recordSome(ctx context.Context, writes []journal.Write) (written int, err error) {
+	err = r.withTrace(ctx, writes[0].Entry, func() (err error) {
+		written, err = r.appendSome(ctx, writes)
+		return err
+	})
+	return written, err
 }

@@ -1,12 +1,6 @@
 package work
 
-import (
-	"context"
-
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
-)
+import "github.com/holdfast-registry/holdfast/internal/core/journal"
 
 // signalWaits tracks which signals a run of the handler or of a step's function has got. A Join takes
 // its signals as they come, so one that loses a Select has some that no code has seen. Spec 15.4.
@@ -69,25 +63,4 @@ func (r *Run) recordUndelivered() error {
 		return nil // a warning is all that can become of them
 	}
 	return r.record(r.lease.Context(), journal.UndeliveredNote(signals, r.granted.FencingToken))
-}
-
-// warnOfUnreadSignals precedes the failure of the job. It ignores errors, since that failure matters more.
-func (r *Run) warnOfUnreadSignals() {
-	ctx, cancel := context.WithTimeout(r.lease.Context(), min(releaseTimeout, r.lease.TrustLeft()/2))
-	defer cancel()
-	if signals, _ := r.registry.CountEventsThrough(ctx, r.ID(), rules.EventSignal, registry.MaxEventSequence); signals == 0 {
-		return
-	}
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.pass == nil || r.readJournal(ctx, j.reads+1) != nil {
-		return
-	}
-	if j.pass.replay == nil {
-		j.pass.startReplay()
-	}
-	if warning := j.pass.replay.UnreadAtFailure(); warning != nil {
-		r.recordLastNote(warning)
-	}
 }

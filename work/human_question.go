@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -116,4 +117,20 @@ type Prompt struct {
 	// Approvers, unless nil, has the full names of the 1 to 32 credentials that may answer, such as
 	// "token/finance". It needs a cluster with TLS and storage format 5.
 	Approvers []string
+}
+
+// mayBeOpen reports whether a job has asked a question, and has not given it up since.
+func mayBeOpen(ctx context.Context, r registry.Registry, id string, number uint64) (open bool, err error) {
+	var asked rules.Round
+	_, err = lastEvent(ctx, r, id, EventStep, func(event registry.ProcessEvent) bool {
+		entry := journal.Parse(&event)
+		if entry == nil || !entry.Asks(number) {
+			open = open && !asked.EndedBy(&event)
+			return false
+		}
+		asked, _ = rules.RoundOf(&event)
+		open = true
+		return true
+	})
+	return open, err
 }

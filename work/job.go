@@ -370,3 +370,5 @@ func Cancel(ctx context.Context, r registry.Registry, id, reason string) error {
 	_, err := r.AppendEvent(ctx, id, registry.CancelRequest(id, &reason), nil)
 	return err
 }
+
+func durationOf(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

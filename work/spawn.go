@@ -85,26 +85,6 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 	return f
 }
 
-// alterationOfChild returns how the input of a child changes when it is stored, or nil.
-func (r *Run) alterationOfChild(kind string, input any) (altered *valuecheck.Alteration) {
-	if kind == r.Kind() {
-		altered = valuecheck.AlterationOfInput(input)
-	} else {
-		altered = valuecheck.LossOf("input", input)
-	}
-	if altered != nil {
-		altered.Wrong = false // the input may be meant for the conversion, and 0.3.0 has allowed that
-	}
-	return altered
-}
-
-func (c *call) checkChildKind(path journal.Path, kind string) error {
-	if start := c.replay.Start(path); start != nil && start.JobKind != kind {
-		return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", path, start.JobKind, kind)))
-	}
-	return nil
-}
-
 // Detached makes a child of [Spawn] the root of a tree of its own. It keeps running when its parent
 // is canceled or finishes, and retention treats it like a job with [CausedBy].
 func Detached() Option {

@@ -177,3 +177,19 @@ func (h *workflowHost) finalResult(err error) result {
 	}
 	return endWith(end, err)
 }
+
+// reportReplay gives the end of a workflow to a deploy check or replay test. The engine has compared the calls.
+func (h *workflowHost) reportReplay(err error) {
+	check, dryRun := h.run.worker.checking, h.run.worker.dryRun
+	fits := err == nil || errors.Is(err, ErrWaiting)
+	switch {
+	case check != nil && fits:
+		check.observed.Stopped = true
+	case check != nil:
+		check.noteFailure(h.FailureOf(err))
+	case dryRun != nil && fits:
+		dryRun.Returned(nil, "", err)
+	case dryRun != nil:
+		dryRun.Returned(nil, h.FailureOf(err).Code, err)
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -98,18 +97,6 @@ func (h *workflowHost) postponeWatch() {
 	if timer != nil && w.clock()-h.run.began < w.maxPostponement() && timer.Stop() {
 		timer.Reset(w.followDelay())
 	}
-}
-
-// maxPostponement is a tenth of the polling interval, because only polling finds an abandon request.
-func (w *Worker) maxPostponement() time.Duration { return w.leaseTTL / 30 }
-
-// longestFollowDelay is how much of the first polling interval may pass before followRequests is called.
-func (w *Worker) longestFollowDelay(kind string) time.Duration {
-	delay := w.followDelay()
-	if delay == 0 || w.workflows[kind] == nil {
-		return delay
-	}
-	return min(delay+w.maxPostponement(), w.leaseTTL/3)
 }
 
 // appendSome avoids a batch for a single entry, which can then share a call with those of other jobs.

@@ -144,7 +144,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "stop_fails", Breaks: "an attempt interrupted by shutdown counts as failed",
-			Edits: []variant.Edit{{File: "work/engine_attempt_completion.go", Old: `NotBefore: failureOf(err).NotBefore`, New: `Failure: &registry.RunFailure{Code: "stopped"}`}},
+			Edits: []variant.Edit{{File: "work/attempt_completion.go", Old: `NotBefore: failureOf(err).NotBefore`, New: `Failure: &registry.RunFailure{Code: "stopped"}`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
@@ -165,8 +165,8 @@ func All() []Mutant {
 		{
 			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
-				{File: "work/engine_attempt.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
-				{File: "work/engine_attempt_completion.go", Old: `case r.unstorable != nil:`, New: `case false:`},
+				{File: "work/attempt_state.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
+				{File: "work/attempt_completion.go", Old: `case r.unstorable != nil:`, New: `case false:`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
@@ -274,7 +274,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_dropped", Breaks: "a worker gives up a result that does not fit",
-			Edits: []variant.Edit{{File: "work/engine_state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
+			Edits: []variant.Edit{{File: "work/leasing_state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
 			Run:   Run{"jobs", "fill", 15 * time.Second, []check.Sentence{check.ResultsWait}},
 		},
 		{

@@ -46,9 +46,9 @@ func ofTrees() []Mutant {
 			"fsm/tree.go", orphaned, `parent == nil && false`, check.TreesGoWhole),
 		restored,
 		mutant("spawn_unfenced", "a spawn has no fence",
-			"work/engine_journal_batch.go", `r.granted.Fence(), writes`, `nil, writes`, check.StaleSpawnsNothing),
+			"work/leasing_writes.go", `r.granted.Fence(), writes`, `nil, writes`, check.StaleSpawnsNothing),
 		mutant("spawn_apart", "a child is registered apart from its journal entry",
-			"work/engine_journal_batch.go", `if operations, appends, err =`, `writes = append(writes[:0:0], writes...)
+			"work/leasing_writes.go", `if operations, appends, err =`, `writes = append(writes[:0:0], writes...)
 			for i, w := range writes { if w.Child != nil { _, _ = r.registry.RegisterProcess(ctx, *w.Child); writes[i].Child = nil } }
 			if operations, appends, err =`, check.OneChildAName),
 	}

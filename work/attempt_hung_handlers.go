@@ -2,11 +2,8 @@ package work
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
-
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // This file handles handlers that ignore their contexts. Go cannot end a goroutine, so the worker
@@ -84,19 +81,4 @@ func (r *Run) runningSteps() (names []string) {
 	}
 	slices.Sort(names)
 	return names
-}
-
-// watchTimeout warns if a step's function outlasts its timeout, until stop is called. The step cannot be
-// retried meanwhile, because the two runs would overlap.
-func (c *call) watchTimeout(s *stepRun, timeout time.Duration) (stop func() bool) {
-	r := c.run
-	// A longer timeout would overflow.
-	return time.AfterFunc(min(timeout, longestDelay)+r.worker.stopTimeout, func() {
-		r.journal.mu.Lock()
-		defer r.journal.mu.Unlock()
-		if !s.returned {
-			r.warn(rules.WarningStepHung, fmt.Sprintf("step %q has not returned after its timeout: "+
-				"make its function respect its context, and give the job a work.AttemptTimeout", s.path))
-		}
-	}).Stop
 }

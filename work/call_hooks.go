@@ -52,22 +52,6 @@ func labelMap(labels []registry.Label) map[string]string {
 	return m
 }
 
-// beginSpawn calls the Submit hooks for a child, and then repeats the checks before its start, because
-// anything may have happened meanwhile.
-func (c *call) beginSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration) error {
-	var ends submitEnds
-	c.run.journal.unlocked(func() { _, ends = beginSubmit(ctx, child) })
-	if err := c.prepareSpawn(ctx, path, child, nil); err != nil {
-		c.run.journal.mu.afterUnlock(func() { ends.call(Job{}, err) })
-		return err
-	}
-	if c.submitEnds == nil {
-		c.submitEnds = make(map[string]submitEnds)
-	}
-	c.submitEnds[child.ID] = ends
-	return nil
-}
-
 // endSpawns tells the hooks that children were registered, or with an error that they never will be.
 func (p *pass) endSpawns(children []journal.Write, err error) {
 	for _, w := range children {

@@ -2,9 +2,7 @@ package work
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -16,14 +14,6 @@ import (
 
 // This file moves the inputs and results that do not fit into the state to and from the value store.
 // Spec 11.3.
-
-// ownCalls are the options of a worker's calls, which replace those of its handlers.
-var ownCalls = registry.CallOptions{LargeValues: true}
-
-// getJob reads a job, whose input or result may be a placeholder.
-func getJob(ctx context.Context, r registry.Registry, id string) (registry.ProcessRecord, error) {
-	return r.GetProcess(registry.WithLargeValues(ctx), id)
-}
 
 func readValue(ctx context.Context, r registry.Registry, at registry.ValueLocation) (registry.JSON, error) {
 	values, ok := r.(registry.Values)
@@ -121,68 +111,6 @@ func (r *Run) inputOf(job *registry.ProcessRecord) (registry.JSON, error) {
 	return r.download(registry.ValueLocation{ProcessID: job.ID, Entry: registry.EntryInput, Life: job.Life})
 }
 
-// download is [Run.download] for a call, and ends the attempt after an error.
-func (c *call) download(at registry.ValueLocation) (value registry.JSON, err error) {
-	c.run.journal.unlocked(func() { value, err = c.run.download(at) })
-	if err != nil {
-		return nil, c.end(err)
-	}
-	return value, nil
-}
-
-// valueOf returns the value of an entry.
-func (c *call) valueOf(entry *journal.Entry) (registry.JSON, error) {
-	switch {
-	case entry.Large == nil:
-		return entry.Value, nil
-	case entry == c.written:
-		return c.writtenValue, nil
-	}
-	at := registry.ValueLocation{ProcessID: c.run.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.run.process.Life}
-	return c.run.worker.journals.cachedValue(entry.Large, func() (registry.JSON, error) { return c.download(at) })
-}
-
-// needsUpload reports whether a write has a value that is too large, or that belongs to another job.
-func needsUpload(w journal.Write) bool {
-	return jobs.HasOversizedInput(w.Child) || w.Entry.Large != nil || w.Entry.NeedsValueStore()
-}
-
-// storeWrite calls store, after moving the value of a write to the value store if it needs that. It
-// expects the journal's lock, and releases it meanwhile.
-func (r *Run) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
-	j, value := &r.journal, w.Entry.Value
-	spawn := j.entries.Start(w.Entry.Path)
-	j.writes++
-	defer func() { j.writes-- }()
-	r.unstoredBytes.Add(int64(len(value)))
-	defer r.unstoredBytes.Add(-int64(len(value)))
-	j.unlocked(func() {
-		defer r.reclaimSlot()
-		switch {
-		case !needsUpload(w):
-			err = store()
-		case w.Child != nil:
-			err = r.upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { jobs.SetLargeInput(w.Child, large); return store() })
-		default:
-			if w.Entry.Large != nil {
-				value, err = r.download(registry.ValueLocation{ProcessID: spawn.Child, Entry: registry.EntryResult})
-			}
-			if err == nil {
-				err = r.upload(ctx, value, func(large registry.LargeValue) error { w.Entry.SetLarge(large); return store() })
-			}
-		}
-	})
-	return err
-}
-
-// checkJSON rejects a raw result that is not JSON, since no node parses a large value.
-func checkJSON(result registry.JSON) error {
-	if !json.Valid(result) {
-		return invalid("output", "the result is not valid JSON")
-	}
-	return nil
-}
-
 // finishWithLargeResult completes the job, and releases its lease.
 func (r *Run) finishWithLargeResult(ctx context.Context, large registry.LargeValue) error {
 	finisher, ok := r.registry.(registry.Finisher)
@@ -193,23 +121,4 @@ func (r *Run) finishWithLargeResult(ctx context.Context, large registry.LargeVal
 		return err
 	}
 	return jobs.FinishOne(ctx, finisher, registry.ProcessEnd{ProcessID: r.ID(), Fence: *r.granted.Fence(), LargeResult: &large})
-}
-
-// largeResultOf returns where the result of a job is, or nil unless it is large.
-func largeResultOf(job *registry.ProcessRecord) *registry.ValueLocation {
-	if job.LargeResult == nil {
-		return nil
-	}
-	return &registry.ValueLocation{ProcessID: job.ID, Entry: registry.EntryResult, Life: job.Life}
-}
-
-// awaitLargeResult downloads the result of a job, and waits while the store is unavailable.
-func awaitLargeResult(ctx context.Context, r registry.Registry, at registry.ValueLocation) (value registry.JSON, err error) {
-	err = poll(ctx, func() (_ bool, err error) {
-		if value, err = readValue(ctx, r, at); retry.Transient(err) && !isClosed(r) {
-			return false, nil
-		}
-		return true, err
-	})
-	return value, err
 }

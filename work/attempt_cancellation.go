@@ -28,10 +28,6 @@ type eventAwaiter interface {
 	AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error)
 }
 
-// watchDelay is how long an attempt runs before its events are watched. Shorter attempts check for
-// cancellation only once, when they start.
-const watchDelay = 100 * time.Millisecond
-
 // followDelay is how long a handler runs before followRequests is called. A watch costs a round trip,
 // which short attempts can skip.
 func (w *Worker) followDelay() time.Duration {
@@ -151,4 +147,16 @@ func cancelReason(event registry.ProcessEvent) *string {
 	var payload struct{ Reason string }
 	_ = json.Unmarshal(event.Payload, &payload)
 	return &payload.Reason
+}
+
+// maxPostponement is a tenth of the polling interval, because only polling finds an abandon request.
+func (w *Worker) maxPostponement() time.Duration { return w.leaseTTL / 30 }
+
+// longestFollowDelay is how much of the first polling interval may pass before followRequests is called.
+func (w *Worker) longestFollowDelay(kind string) time.Duration {
+	delay := w.followDelay()
+	if delay == 0 || w.workflows[kind] == nil {
+		return delay
+	}
+	return min(delay+w.maxPostponement(), w.leaseTTL/3)
 }

@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/registry"
-	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 func (p *Prompt) encode() (stored *journal.Prompt, err error) {
@@ -20,30 +19,6 @@ func (p *Prompt) encode() (stored *journal.Prompt, err error) {
 		stored.Payload, err = encode("payload", p.Payload)
 	}
 	return stored, err
-}
-
-// openRound replays or records the entry that opens a round of a question.
-func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, answers answerCheck) (*journal.Entry, error) {
-	if start := c.replay.Round(r.path, r.n); start != nil {
-		return start, nil
-	}
-	if stored.Schema == nil {
-		stored.Schema = valuecheck.SchemaOf(answers.typ)
-	}
-	err := stored.Check()
-	if err == nil && answers.rejects(c) {
-		err = answers.checkType()
-	}
-	if err != nil {
-		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", r.path, err)))
-	}
-	if stored.Validated || stored.Approvers != nil {
-		if err := c.checkEnforced(ctx, stored); err != nil {
-			return nil, err
-		}
-	}
-	start := jobs.NewRound(r.path, r.n, stored)
-	return start, c.recordStart(ctx, start)
 }
 
 // checkPayload ends the attempt if a question was asked about something else.
@@ -135,4 +110,22 @@ func (c *call) checkEnforced(ctx context.Context, prompt *journal.Prompt) (err e
 		return c.end(failure)
 	}
 	return c.workerError(err)
+}
+
+// round is one sending of a question. There is another after each answer that does not decode.
+type round struct {
+	path      journal.Path
+	n, number uint64
+	untilMs   int64
+}
+
+// send sends the round unless its time is over, and returns its deadline.
+func (r round) send(ctx context.Context, run *Run, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
+	if !journal.KeepsDeadline(&run.process, r.n, previous.untilMs) {
+		return now.Add(within).UnixMilli(), send(ctx, r.number)
+	}
+	if now.UnixMilli() >= previous.untilMs {
+		return previous.untilMs, nil
+	}
+	return previous.untilMs, send(ctx, r.number)
 }

@@ -1,7 +1,6 @@
 package work
 
 import (
-	"context"
 	"fmt"
 	"reflect"
 	"runtime"
@@ -9,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
 // addTraceback completes the failure of a handler, or of a step's function if that is not nil. An error has no
@@ -58,18 +56,4 @@ func callStack(function any) string {
 		}
 	}
 	return text.String()
-}
-
-// recordLastNote tries once, since the failure matters more. The attempt is over, so its copy of the journal
-// does not need the note.
-func (r *Run) recordLastNote(note *journal.Entry) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.lease.Context()), min(releaseTimeout, r.lease.TrustLeft()/2))
-	defer cancel()
-	request, err := note.Request()
-	if err == nil {
-		_, err = r.lease.Append(ctx, request)
-	}
-	if err != nil {
-		r.worker.logger.Debug("failed to record note", "job", r.process.ID, "note", note.Kind, "error", err)
-	}
 }

@@ -2,8 +2,6 @@ package work
 
 import (
 	"context"
-	"errors"
-	"iter"
 	"maps"
 	"slices"
 
@@ -35,9 +33,6 @@ const (
 	// recordsPerRead is how many records of a list cost about as much as reading one singly.
 	recordsPerRead = 10
 )
-
-// errChildContinued means that a child was continued between reading and recording its failure.
-var errChildContinued = errors.New("the child was continued")
 
 func (c *childCache) noteSpawn(spawn *journal.Entry) {
 	c.spawned++
@@ -161,40 +156,7 @@ func (r *Run) listChildren(ctx context.Context, ids []string, sinceMs uint64) (f
 	return found, nil
 }
 
-// causedJobs yields the jobs that this one has spawned, or submitted with [CausedBy].
-func (r *Run) causedJobs(ctx context.Context) iter.Seq2[registry.ProcessRecord, error] {
-	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-		page.Size = registry.MaxPageSize
-		return r.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}, page)
-	})
-}
-
 // forgetFailures makes the failed children be read again.
 func (c *childCache) forgetFailures() {
 	maps.DeleteFunc(c.finished, func(_ string, child *jobs.FinishedChild) bool { return child.Failed() })
-}
-
-func (c *call) childProgress(id string) progress {
-	if child, ok := c.run.journal.children.finished[id]; ok {
-		return progress{WaitState: jobs.WaitState{Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}}, done: true, failed: child.Failed()}
-	}
-	return progressOf(jobs.WaitState{Condition: jobs.ChildCondition(id)})
-}
-
-// childResult returns the result of a child that has succeeded.
-func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
-	if start.Detached {
-		return c.valueOf(outcome)
-	}
-	if err := c.run.readChildren(ctx, []string{start.Child}); err != nil {
-		return nil, c.workerError(err)
-	}
-	child := c.run.journal.children.finished[start.Child]
-	if child == nil || child.Failed() {
-		return nil, c.missing(start.Path, "child's result")
-	}
-	if child.Large != nil {
-		return c.download(registry.ValueLocation{ProcessID: start.Child, Entry: registry.EntryResult})
-	}
-	return child.Output.Value, nil
 }

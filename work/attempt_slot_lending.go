@@ -55,36 +55,3 @@ func (p *pass) busyFunctions() (busy int) {
 	}
 	return busy
 }
-
-// reclaimSlot ends a loan, if there is one. The caller does not hold the journal's lock.
-func (r *Run) reclaimSlot() {
-	if r.slot.HasLent.Load() {
-		r.awaitSlot(r.slots.Reclaim(&r.slot))
-	}
-}
-
-// awaitSlot waits until granted is closed, unless it is nil.
-func (r *Run) awaitSlot(granted <-chan struct{}) {
-	if granted == nil {
-		return
-	}
-	began, limit := time.Now(), r.longestWait(0)
-	for time.Since(began) < limit && !r.stopsWaiting() {
-		select {
-		case <-granted:
-			return
-		case <-time.After(min(pollInterval, limit-time.Since(began))):
-		}
-		if time.Since(began) >= slots.MaxSlotWait {
-			r.slots.UnblockQueue()
-		}
-	}
-	r.slots.StopWaiting(&r.slot)
-}
-
-// heldBytes estimates the memory of an attempt, apart from the values that it has yet to store.
-func (r *Run) heldBytes() int {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
-	return len(r.process.Input.Metadata) + r.journal.bytes + int(r.downloadedBytes.Load())
-}

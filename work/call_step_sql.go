@@ -1,7 +1,6 @@
 package work
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,15 +66,6 @@ func checkLostRun(ctx context.Context, database jobs.StepDatabase, row registry.
 	return &jobs.Failure{Code: FailureStepChanged, Message: journal.Truncate(fmt.Sprintf(
 		"step %q has already committed, for a job with this ID that a restore of the cluster has lost: end this job with `holdfast job cancel --force`. "+
 			"To run the step again instead, delete the row of holdfast_steps with the key %s", journal.WithoutKeySuffix(row.Path), key))}
-}
-
-// storeCallFirst makes a SQL step store the trace before it runs, if the journal would not show it
-// otherwise. After a crash, only the step itself can find its row, so a replay has to enter the steps
-// around it, even if their context is done.
-func (c *call) storeCallFirst() {
-	if c.step.parent != nil && !c.replay.HasInnerCalls(c.step.path) {
-		c.mustStore = c.run.journal.trace.Len()
-	}
 }
 
 // inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.
@@ -159,20 +149,6 @@ func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, uint64, er
 	return clusterID, status.RestoredFromMs, nil
 }
 
-func (r *Run) checkFence(ctx context.Context) (status registry.FenceStatus, clusterID string, err error) {
-	fences, ok := r.registry.(registry.Fences)
-	if !ok {
-		return status, "", Code(FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences"))
-	}
-	options := ownCalls
-	options.Answer = new(registry.AnswerInfo)
-	err = retryWhileTrusted(registry.WithOptions(ctx, options), r.lease, func(ctx context.Context) (err error) {
-		status, err = fences.CheckFence(ctx, r.ID(), r.granted.FencingToken)
-		return err
-	})
-	return status, options.Answer.ClusterID, err
-}
-
 // encodeForCommit returns an error if the transaction must not commit.
 func (c *call) encodeForCommit(s *stepRun, value any, o stepOptions) (registry.JSON, error) {
 	c.run.journal.mu.Lock()
@@ -209,19 +185,6 @@ func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o step
 	committed.After, committed.TookMs, committed.Settlement = entry.After, entry.TookMs, entry.Settlement
 	committed.Once = o.permit.Once
 	return committed, nil
-}
-
-// holdIfCommitted is called with the interruption of a call that a replay was holding. A SQL step that has
-// committed belongs to the job's path after all, so it waits for its turn instead.
-func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOptions, interruption error) error {
-	if o.Database == nil || c.run.worker.checking != nil {
-		return interruption
-	}
-	result, err := c.findResult(ctx, o.Database, path)
-	if result == nil {
-		return cmp.Or(err, interruption)
-	}
-	return c.announce(context.WithoutCancel(ctx), path)
 }
 
 // findResult returns the result of a SQL step or nil, even if ctx is done. An error ends the attempt.

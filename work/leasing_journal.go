@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -175,11 +174,6 @@ func (j *runJournal) add(entry *journal.Entry) {
 	}
 }
 
-func (r *Run) loadTrace() {
-	r.journal.trace = r.journal.entries.Trace(journal.LastContinue(&r.process))
-	r.journal.trace.Strict = rules.Strict(&r.process)
-}
-
 func (r *Run) addEvents(events []registry.ProcessEvent) {
 	j := &r.journal
 	for i := range events {
@@ -211,71 +205,6 @@ func (j *runJournal) learn(sequence uint64) bool {
 	return true
 }
 
-// record stores an entry. The effect has already happened, so it keeps trying for as long as the
-// lease is trusted, even if ctx is done.
-func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
-	return r.withTrace(ctx, entry, func() error { return r.append(ctx, entry) })
-}
-
-func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
-	var stored registry.AppendedEvent
-	err := r.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
-		var request registry.ProcessEventAppendRequest
-		for request, err = entry.Request(); err == nil && len(request.Payload) > registry.MaxJSONBytes && entry.Shrink(); {
-			request, err = entry.Request()
-		}
-		if err != nil {
-			return err
-		}
-		r.flushText(0)
-		ctx := r.whileLeased(ctx)
-		write := func(ctx context.Context) (err error) {
-			stored, err = r.lease.Append(ctx, request)
-			return err
-		}
-		if entry.Kind == journal.KindWarning { // it must not wait for room, which the job's end may free
-			return retryWhileTrusted(ctx, r.lease, write)
-		}
-		return r.store(ctx, write)
-	})
-	if err == nil {
-		r.journal.stored(entry, stored.Sequence, stored.OccurredAtMs)
-	}
-	return err
-}
-
-// stored adds an entry that this attempt has written.
-func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
-	entry.Sequence, entry.AtMs = sequence, atMs
-	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
-	j.observeClock(entry.AtMs)
-	if j.learn(entry.Sequence) {
-		j.add(entry)
-	}
-}
-
-// whileLeased returns a context that has the values of ctx, but is canceled only with the lease.
-func (r *Run) whileLeased(ctx context.Context) context.Context {
-	return registry.WithOptions(withValuesOf(r.lease.Context(), ctx), ownCalls)
-}
-
-// withValuesOf costs much less than making values follow the cancellation of ctx with context.AfterFunc.
-func withValuesOf(ctx, values context.Context) context.Context {
-	return mergedContext{ctx, context.WithoutCancel(values)}
-}
-
-type mergedContext struct {
-	context.Context
-	values context.Context
-}
-
-func (c mergedContext) Value(key any) any {
-	if value := c.values.Value(key); value != nil {
-		return value
-	}
-	return c.Context.Value(key)
-}
-
 // noteOwnEvent keeps an event that is not an entry from making the journal look stale.
 func (j *runJournal) noteOwnEvent(sequence uint64) {
 	j.mu.Lock()
@@ -287,3 +216,7 @@ func (j *runJournal) noteOwnEvent(sequence uint64) {
 
 // keptEvents is how many events the job took over from its previous generation.
 func (r *Run) keptEvents() uint64 { return journal.LastContinue(&r.process).KeptEvents }
+
+// watchDelay is how long an attempt runs before its events are watched. Shorter attempts check for
+// cancellation only once, when they start.
+const watchDelay = 100 * time.Millisecond

@@ -17,12 +17,6 @@ func (r *Run) store(ctx context.Context, write func(context.Context) error) erro
 	return r.awaitQuota(ctx, r.vacateSlot, func() error { return retryWhileTrusted(ctx, r.lease, write) })
 }
 
-// stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
-// store. A cleanup keeps waiting, since it has a time limit, and another attempt would repeat its step.
-func (r *Run) stopsWaiting() bool {
-	return r.abortReason() != nil || r.stopRequests().Immediate(&r.process)
-}
-
 // awaitQuota repeats a write while the cluster's state is full, until the attempt has yielded.
 func (r *Run) awaitQuota(ctx context.Context, yields func(blockedAt time.Time) bool, write func() error) error {
 	began := time.Now()

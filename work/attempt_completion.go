@@ -3,6 +3,7 @@ package work
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"time"
@@ -217,23 +218,6 @@ func (w *Worker) hasEnded(writeCtx context.Context, run *Run, kind registry.Outp
 	return err == nil && record.Life == run.process.Life && record.Status.State == kind.State()
 }
 
-// retryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
-// trusted.
-func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
-	for tries := 1; ; tries++ {
-		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
-		err := write(ctx)
-		cancel()
-		if !retry.Transient(err) || retry.StateFull(err) {
-			return err
-		}
-		wait := retry.Delay(registry.AsError(err), tries)
-		if lease.TrustLeft() <= wait || !retry.Sleep(writeCtx, wait) {
-			return err
-		}
-	}
-}
-
 // abandonLost abandons an owner_bound job that this worker started and whose lease it lost. No
 // worker may start the job again, and no other will consider its owner dead while this process
 // runs. The claim uses the attempt's identity, so it recovers the lease if that is still live. If
@@ -286,3 +270,15 @@ func abandon(ctx context.Context, lease *client.Lease, job *registry.ProcessReco
 func (w *Worker) claim(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, opts ...client.LeaseOption) (*client.Lease, error) {
 	return client.Claim(ctx, w.registry, processID, owner, w.leaseTTL, opts...)
 }
+
+// checkJSON rejects a raw result that is not JSON, since no node parses a large value.
+func checkJSON(result registry.JSON) error {
+	if !json.Valid(result) {
+		return invalid("output", "the result is not valid JSON")
+	}
+	return nil
+}
+
+// errTimedOut ends an attempt whose job has exceeded its [Timeout]. The leader fails the job once
+// the lease is released.
+var errTimedOut = errors.New("the job timed out")

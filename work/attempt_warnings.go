@@ -1,0 +1,140 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file has the warnings with which an attempt ends.
+
+// cleanupEnd is how the last pass has ended, in case the job is canceled.
+type cleanupEnd struct {
+	// retries means that the cleanup needs another attempt.
+	retries bool
+	// problem is why the cleanup may be incomplete, or nil.
+	problem error
+}
+
+// isCancellation reports whether err has no other origin than the cancellation of a job or of its children.
+func isCancellation(err error) bool {
+	return !slices.ContainsFunc(errorTree(err), func(link error) bool {
+		if len(errorTree(link)) > 1 {
+			return false
+		}
+		if step, ok := link.(*StepError); ok && step != nil {
+			return step.Code != FailureInterrupted && step.Code != registry.StateCancelled.String()
+		}
+		if child, ok := link.(*Failure); ok && child != nil {
+			return child.State != registry.StateCancelled
+		}
+		return !errors.Is(link, context.Canceled) && !errors.Is(link, ErrCancelRequested)
+	})
+}
+
+// warnOfFailedCleanup precedes the write of output, which may be nil. The output of a canceled job
+// has only the reason, so nothing else shows the error.
+func (r *Run) warnOfFailedCleanup(output *registry.ProcessAwaitOutput) {
+	r.mu.Lock()
+	problem := r.cleanup.problem
+	r.mu.Unlock()
+	if problem == nil || output == nil || output.Kind != registry.OutputCancelled {
+		return
+	}
+	failure := failureOf(problem)
+	message := fmt.Sprintf("the cleanup may be incomplete: %s: %s", failure.Code, failure.Message)
+	r.worker.logger.Warn(message, "job", r.process.ID, "code", rules.WarningCleanupFailed)
+	r.recordLastNote(journal.Warning(rules.WarningCleanupFailed, message))
+}
+
+// warnOfUnreadSignals precedes the failure of the job. It ignores errors, since that failure matters more.
+func (r *Run) warnOfUnreadSignals() {
+	ctx, cancel := context.WithTimeout(r.lease.Context(), min(releaseTimeout, r.lease.TrustLeft()/2))
+	defer cancel()
+	if signals, _ := r.registry.CountEventsThrough(ctx, r.ID(), rules.EventSignal, registry.MaxEventSequence); signals == 0 {
+		return
+	}
+	j := &r.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.pass == nil || r.readJournal(ctx, j.reads+1) != nil {
+		return
+	}
+	if j.pass.replay == nil {
+		j.pass.startReplay()
+	}
+	if warning := j.pass.replay.UnreadAtFailure(); warning != nil {
+		r.recordLastNote(warning)
+	}
+}
+
+// unusedSteps lists the recorded steps and waits that the handler has not reached.
+func (p *pass) unusedSteps() (names []string) {
+	if p.run.readJournal(p.run.lease.Context(), 1) != nil {
+		return nil
+	}
+	if p.replay == nil {
+		p.startReplay()
+	}
+	for _, entry := range p.replay.Unreached() {
+		if !strings.HasPrefix(entry.Name, rules.AskedStep) && entry.Kind != journal.KindJoined && entry.Kind != journal.KindSelected {
+			names = append(names, strings.TrimPrefix(entry.Path.String(), rules.QuestionStep))
+		}
+	}
+	return journal.FirstNames(names)
+}
+
+// reportUnused logs the recorded steps that do not fit the handler, and shows them on the job. It is
+// for the attempt that succeeds: only then is it known that the handler will not ask for them.
+func (r *Run) reportUnused() {
+	hasSteps := func(t registry.ProcessEventType) bool { return t.Name == EventStep }
+	j := &r.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.lastRead == 0 && (r.attempt == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
+		return
+	}
+	r.warnOfDropped(j.pass.dropped)
+	report := func(message string, names []string) {
+		if len(names) == 0 {
+			return
+		}
+		r.logAfterUnlock(slog.LevelWarn, message, "steps", names)
+		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
+	}
+	report(journal.UnreachedWarning, j.pass.unusedSteps())
+	if replay := j.pass.replay; replay != nil {
+		undelivered := j.pass.root.signals.report(replay.Journal).Undelivered
+		if warning := replay.UnreadWarning(undelivered); warning != nil {
+			r.recordWarning("", warning.Error.Message)
+		}
+	}
+	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.reshaped))
+}
+
+func (r *Run) warnOfDropped(names []string) {
+	if len(names) > 0 {
+		r.warn(rules.WarningStepDropped, fmt.Sprintf("calls were dropped because the function that started them returned: %q: wait for its goroutines", names))
+	}
+}
+
+// recordLastNote tries once, since the failure matters more. The attempt is over, so its copy of the journal
+// does not need the note.
+func (r *Run) recordLastNote(note *journal.Entry) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.lease.Context()), min(releaseTimeout, r.lease.TrustLeft()/2))
+	defer cancel()
+	request, err := note.Request()
+	if err == nil {
+		_, err = r.lease.Append(ctx, request)
+	}
+	if err != nil {
+		r.worker.logger.Debug("failed to record note", "job", r.process.ID, "note", note.Kind, "error", err)
+	}
+}

@@ -1,0 +1,95 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
+)
+
+// errChildContinued means that a child was continued between reading and recording its failure.
+var errChildContinued = errors.New("the child was continued")
+
+func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
+	r.Parent = cmp.Or(r.Parent, new(registry.ParentLink))
+	return r.Parent
+}
+
+// newChild builds the registration of a child, except for its name.
+func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
+	var id string
+	inherit := func(child *registry.ProcessRegistration) {
+		jobs.Inherit(child, &r.process, nowMs())
+		id = child.ID
+	}
+	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
+	if err != nil {
+		return child, err
+	}
+	if child.ID != id || child.Provenance.CausedBy != nil {
+		return child, errors.New("a child is identified by its name: leave out work.ID and work.CausedBy")
+	}
+	if rules.Merges(&child) {
+		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
+	}
+	err = jobs.Adopt(&child, &r.process)
+	return child, err
+}
+
+// alterationOfChild returns how the input of a child changes when it is stored, or nil.
+func (r *Run) alterationOfChild(kind string, input any) (altered *valuecheck.Alteration) {
+	if kind == r.Kind() {
+		altered = valuecheck.AlterationOfInput(input)
+	} else {
+		altered = valuecheck.LossOf("input", input)
+	}
+	if altered != nil {
+		altered.Wrong = false // the input may be meant for the conversion, and 0.3.0 has allowed that
+	}
+	return altered
+}
+
+func (c *call) checkChildKind(path journal.Path, kind string) error {
+	if start := c.replay.Start(path); start != nil && start.JobKind != kind {
+		return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", path, start.JobKind, kind)))
+	}
+	return nil
+}
+
+func spawnError(err error) error {
+	switch {
+	case err == ErrWaiting: // the attempt has yielded, and its replay spawns them
+		return err
+	case journal.NeverStored(err):
+		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
+	case errors.Is(err, registry.ErrPermissionDenied):
+		return Code(FailureSpawnDenied, fmt.Errorf("cannot spawn children: %w: %s", err, journal.SpawnDeniedAdvice))
+	case errors.Is(err, registry.ErrUnsupported):
+		return fmt.Errorf("work.Spawn needs a cluster with storage format 3, or a later one for some options: upgrade all nodes (%w)", err)
+	}
+	return fmt.Errorf("cannot spawn children: %w", err)
+}
+
+// childResult returns the result of a child that has succeeded.
+func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
+	if start.Detached {
+		return c.valueOf(outcome)
+	}
+	if err := c.run.readChildren(ctx, []string{start.Child}); err != nil {
+		return nil, c.workerError(err)
+	}
+	child := c.run.journal.children.finished[start.Child]
+	if child == nil || child.Failed() {
+		return nil, c.missing(start.Path, "child's result")
+	}
+	if child.Large != nil {
+		return c.download(registry.ValueLocation{ProcessID: start.Child, Entry: registry.EntryResult})
+	}
+	return child.Output.Value, nil
+}

@@ -1,0 +1,139 @@
+package work
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (r *Run) appendSome(ctx context.Context, writes []journal.Write) (int, error) {
+	batches, ok := r.registry.(registry.Batches)
+	if !ok {
+		return 0, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Batches")
+	}
+	// A write with an upload goes alone, so that an expired receipt is known to be its own.
+	writes = writes[:min(len(writes), registry.MaxBatchOperations)]
+	if i := slices.IndexFunc(writes, needsUpload); i >= 0 {
+		writes = writes[:max(i, 1)]
+	}
+	var appends []int
+	var answers []registry.OperationAnswer
+	err := r.storeWrite(ctx, writes[0], func() (err error) {
+		var operations []registry.Operation
+		if operations, appends, err = journal.Batch(r.process.ID, r.granted.Fence(), writes); err != nil {
+			return err
+		}
+		r.flushText(0)
+		ctx := r.whileLeased(ctx)
+		return journal.Unbatched(r.store(ctx, func(ctx context.Context) (err error) {
+			if err = r.lease.Err(); err == nil {
+				answers, err = batches.Batch(ctx, operations)
+			}
+			return err
+		}))
+	})
+	if rules.RejectedByProxy(err) && len(appends) > 1 {
+		return r.appendSome(ctx, writes[:len(appends)/2])
+	}
+	if err != nil {
+		return 0, err
+	}
+	for i, at := range appends {
+		event := &answers[at].Append.Event
+		r.journal.stored(writes[i].Entry, event.Sequence, event.OccurredAtMs)
+	}
+	return len(appends), nil
+}
+
+func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
+	var stored registry.AppendedEvent
+	err := r.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
+		var request registry.ProcessEventAppendRequest
+		for request, err = entry.Request(); err == nil && len(request.Payload) > registry.MaxJSONBytes && entry.Shrink(); {
+			request, err = entry.Request()
+		}
+		if err != nil {
+			return err
+		}
+		r.flushText(0)
+		ctx := r.whileLeased(ctx)
+		write := func(ctx context.Context) (err error) {
+			stored, err = r.lease.Append(ctx, request)
+			return err
+		}
+		if entry.Kind == journal.KindWarning { // it must not wait for room, which the job's end may free
+			return retryWhileTrusted(ctx, r.lease, write)
+		}
+		return r.store(ctx, write)
+	})
+	if err == nil {
+		r.journal.stored(entry, stored.Sequence, stored.OccurredAtMs)
+	}
+	return err
+}
+
+// stored adds an entry that this attempt has written.
+func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
+	entry.Sequence, entry.AtMs = sequence, atMs
+	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
+	j.observeClock(entry.AtMs)
+	if j.learn(entry.Sequence) {
+		j.add(entry)
+	}
+}
+
+// needsUpload reports whether a write has a value that is too large, or that belongs to another job.
+func needsUpload(w journal.Write) bool {
+	return jobs.HasOversizedInput(w.Child) || w.Entry.Large != nil || w.Entry.NeedsValueStore()
+}
+
+// storeWrite calls store, after moving the value of a write to the value store if it needs that. It
+// expects the journal's lock, and releases it meanwhile.
+func (r *Run) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
+	j, value := &r.journal, w.Entry.Value
+	spawn := j.entries.Start(w.Entry.Path)
+	j.writes++
+	defer func() { j.writes-- }()
+	r.unstoredBytes.Add(int64(len(value)))
+	defer r.unstoredBytes.Add(-int64(len(value)))
+	j.unlocked(func() {
+		defer r.reclaimSlot()
+		switch {
+		case !needsUpload(w):
+			err = store()
+		case w.Child != nil:
+			err = r.upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { jobs.SetLargeInput(w.Child, large); return store() })
+		default:
+			if w.Entry.Large != nil {
+				value, err = r.download(registry.ValueLocation{ProcessID: spawn.Child, Entry: registry.EntryResult})
+			}
+			if err == nil {
+				err = r.upload(ctx, value, func(large registry.LargeValue) error { w.Entry.SetLarge(large); return store() })
+			}
+		}
+	})
+	return err
+}
+
+// retryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
+// trusted.
+func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
+	for tries := 1; ; tries++ {
+		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
+		err := write(ctx)
+		cancel()
+		if !retry.Transient(err) || retry.StateFull(err) {
+			return err
+		}
+		wait := retry.Delay(registry.AsError(err), tries)
+		if lease.TrustLeft() <= wait || !retry.Sleep(writeCtx, wait) {
+			return err
+		}
+	}
+}
