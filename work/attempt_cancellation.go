@@ -40,7 +40,7 @@ func (w *Worker) followDelay() time.Duration {
 // followRequests interrupts an attempt when a cancel or abandon request arrives, until finished is
 // closed. It polls for both at the lease renewal interval; a watch also delivers cancel requests
 // immediately.
-func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan struct{}) {
+func (w *Worker) followRequests(ctx context.Context, run *attempt, finished <-chan struct{}) {
 	if hasHappened(finished) {
 		return
 	}
@@ -63,7 +63,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 }
 
 // watchCancelRequests keeps watching after a request, because a forced one may follow.
-func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, run *Run) {
+func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, run *attempt) {
 	var event registry.ProcessEvent
 	next := func() (registry.ProcessEvent, error) {
 		return awaiter.AwaitEvent(ctx, run.granted.ProcessID, registry.EventCancelRequested, event.Sequence)
@@ -85,7 +85,7 @@ func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, 
 }
 
 // noteCancelRequest interrupts the attempt. A forced request has already finished the job.
-func (r *Run) noteCancelRequest(event *registry.ProcessEvent) {
+func (r *attempt) noteCancelRequest(event *registry.ProcessEvent) {
 	r.interrupt(ErrCancelRequested, func() {
 		r.requested.Cancel = cmp.Or(r.requested.Cancel, cancelReason(*event))
 		r.ended = r.ended || rules.ForcedCancel(event.ProcessID, event.ReplayKey)
@@ -93,10 +93,10 @@ func (r *Run) noteCancelRequest(event *registry.ProcessEvent) {
 }
 
 // cleansUp reports whether the job was submitted with [CleanupTimeout].
-func (r *Run) cleansUp() bool { return r.process.Policy.CleanupMs > 0 }
+func (r *attempt) cleansUp() bool { return r.process.Policy.CleanupMs > 0 }
 
 // checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.
-func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
+func (w *Worker) checkRequests(ctx context.Context, run *attempt) error {
 	record, err := w.registry.GetProcess(ctx, run.granted.ProcessID)
 	gone := errors.Is(err, registry.ErrNotFound)
 	if err != nil && !gone {
@@ -132,7 +132,7 @@ func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
 }
 
 // noteRequests interrupts the attempt if there is a request. The first reason of a cancellation stays.
-func (r *Run) noteRequests(stop jobs.Stop) {
+func (r *attempt) noteRequests(stop jobs.Stop) {
 	if stop.Abandon != nil {
 		r.interrupt(ErrAbandonRequested, func() { r.requested.Abandon = stop.Abandon })
 	}

@@ -43,7 +43,7 @@ func endWith(end jobs.End, err error) result {
 }
 
 // resultOf returns the result of an attempt whose handler has returned err, or whose job is suspended.
-func (r *Run) resultOf(err error) result {
+func (r *attempt) resultOf(err error) result {
 	if end, ok := r.interruptedResult(err); ok {
 		r.warnOfFailedCleanup(end.Output)
 		return end
@@ -68,7 +68,7 @@ func (r *Run) resultOf(err error) result {
 }
 
 // interruptedResult returns false if only the handler's error decides the result.
-func (r *Run) interruptedResult(err error) (result, bool) {
+func (r *attempt) interruptedResult(err error) (result, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	retries := r.cleanup.retries || r.aborted && !errors.Is(err, errFinal)
@@ -108,13 +108,13 @@ func (e *result) failureCode() string {
 }
 
 // rejected replaces a result that the registry has rejected with a failure.
-func (e *result) rejected(run *Run, failure *jobs.Failure, err error) {
+func (e *result) rejected(run *attempt, failure *jobs.Failure, err error) {
 	*e = endWith(jobs.AfterFailure(&run.process, nil, failure), errors.Join(e.err, err))
 }
 
 // finishAttempt writes the result of an attempt, and changes it to what has become of that: it completes
 // the job if there is an output, and releases the lease.
-func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) {
+func (w *Worker) finishAttempt(writeCtx context.Context, run *attempt, end *result) {
 	if end.nextInput != nil && w.continueAsNew(writeCtx, run, end) {
 		run.lease.Close()
 		return
@@ -157,7 +157,7 @@ func (e *result) release(ctx context.Context, lease *client.Lease) error {
 
 // complete finishes the job. If the registry rejects the output, the job fails instead, with that
 // error as its message.
-func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (completed bool) {
+func (w *Worker) complete(writeCtx context.Context, run *attempt, end *result) (completed bool) {
 	value, unknown := end.Output.Value, false
 	store := func(write func(context.Context) error) error {
 		return run.store(writeCtx, func(ctx context.Context) error {
@@ -211,7 +211,7 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (comp
 }
 
 // hasEnded reports whether the job has finished in the state that kind implies.
-func (w *Worker) hasEnded(writeCtx context.Context, run *Run, kind registry.OutputKind) bool {
+func (w *Worker) hasEnded(writeCtx context.Context, run *attempt, kind registry.OutputKind) bool {
 	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
 	defer cancel()
 	record, err := w.registry.GetProcess(ctx, run.process.ID)
@@ -282,3 +282,16 @@ func checkJSON(result registry.JSON) error {
 // errTimedOut ends an attempt whose job has exceeded its [Timeout]. The leader fails the job once
 // the lease is released.
 var errTimedOut = errors.New("the job timed out")
+
+// successResult returns the result of an attempt whose handler has returned no error.
+func (r *attempt) successResult(output *registry.ProcessAwaitOutput, left leftovers) result {
+	if input := r.nextInput(); input != nil {
+		return result{outcome: OutcomeContinued, nextInput: input}
+	}
+	r.reportUnused(left)
+	var err error
+	if output.Kind != registry.OutputSuccess { // the result cannot be encoded
+		err = errors.New(output.Message)
+	}
+	return endWith(jobs.End{Output: output}, err)
+}

@@ -11,15 +11,15 @@ import (
 )
 
 // nextInput returns the input with which the handler that has succeeded continues as new, or nil.
-func (r *Run) nextInput() registry.JSON {
+func (r *attempt) nextInput() registry.JSON {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	return r.journal.pass.nextInput
+	return r.handler.nextInput
 }
 
 // continueAsNew starts the next generation. If it does not, it changes the result to what has to be
 // written instead.
-func (w *Worker) continueAsNew(writeCtx context.Context, run *Run, end *result) (continued bool) {
+func (w *Worker) continueAsNew(writeCtx context.Context, run *attempt, end *result) (continued bool) {
 	err := run.writeContinuation(writeCtx, end.nextInput)
 	switch failure := jobs.CannotContinue(err); {
 	case err == nil:
@@ -44,8 +44,8 @@ func (w *Worker) continueAsNew(writeCtx context.Context, run *Run, end *result) 
 	return false
 }
 
-func (r *Run) writeContinuation(writeCtx context.Context, input registry.JSON) error {
-	conversations, ok := r.registry.(registry.Conversations)
+func (r *attempt) writeContinuation(writeCtx context.Context, input registry.JSON) error {
+	conversations, ok := r.worker.registry.(registry.Conversations)
 	if !ok {
 		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Conversations")
 	}

@@ -6,28 +6,53 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
+
+// handlerRun is what the calls of one run of a handler share. An attempt at a workflow has one, and one at
+// a plain job may have several. The journal's lock guards it.
+type handlerRun struct {
+	attempt *attempt
+	cancel  context.CancelCauseFunc
+	// replay is nil until the first call.
+	replay *journal.Replay
+	// noStandIns makes the deprecated Step run again where it has failed.
+	noStandIns bool
+	// stop is why no further step may start. It replaces whatever the handler returns.
+	stop error
+	// changed is closed when blocked calls have to check their conditions. It is nil while none waits.
+	changed chan struct{}
+	// running has the step functions that have not returned.
+	running map[*stepFunction]bool
+	// pins counts the reasons not to yield.
+	pins int
+	// submitEnds has what the hooks have returned for the children that are not stored yet, by the child's ID.
+	submitEnds map[string]submitEnds
+	// finishing is set once the handler has returned, and returned once its last writes are done too.
+	finishing, returned bool
+	// nextInput is set if the handler has continued as new.
+	nextInput registry.JSON
+}
 
 // errReturned stops the goroutines that outlive their handler or step.
 var errReturned = errors.New("the handler or step that this call belongs to has already returned")
 
 var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler called runtime.Goexit")}
 
-func (p *pass) startReplay() {
-	j := &p.run.journal
-	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepRun]bool)
-	p.resolving = make(map[journal.Path]bool)
+func (p *handlerRun) startReplay() {
+	j := &p.attempt.journal
+	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepFunction]bool)
 }
 
-func (p *pass) notify() {
+func (p *handlerRun) notify() {
 	if p.changed != nil {
 		close(p.changed)
 		p.changed = nil
 	}
 }
 
-// halt stops the pass, and returns the first reason. Steps in flight may still finish and record.
-func (p *pass) halt(reason error) error {
+// halt stops the run, and returns the first reason. Steps in flight may still finish and record.
+func (p *handlerRun) halt(reason error) error {
 	if p.stop == nil {
 		p.stop = reason
 		p.notify()
@@ -36,7 +61,7 @@ func (p *pass) halt(reason error) error {
 }
 
 // failSteps ends the attempt, and keeps the running steps from recording an outcome.
-func (p *pass) failSteps(reason error) error {
+func (p *handlerRun) failSteps(reason error) error {
 	for s := range p.running {
 		s.stopped = true
 	}
@@ -44,20 +69,20 @@ func (p *pass) failSteps(reason error) error {
 }
 
 // releaseUsed settles a run that has started and has no entry, unless there is nothing to settle.
-func (r *Run) releaseUsed(ctx context.Context, m *meter) {
+func (r *attempt) releaseUsed(ctx context.Context, m *meter) {
 	if !m.settled && (m.Run > 0 || len(m.reported) > 0) {
 		settlement := m.settlement()
-		settlement.Suspended = r.journal.pass.stop == ErrWaiting
+		settlement.Suspended = r.handler.stop == ErrWaiting
 		r.release(ctx, m, settlement)
 	}
 }
 
 // releaseRunningSteps stores the usage of the steps that outlive the attempt, such as those around the waits
 // of a suspended handler.
-func (r *Run) releaseRunningSteps(ctx context.Context) {
+func (r *attempt) releaseRunningSteps(ctx context.Context) {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	p := r.journal.pass
+	p := r.handler
 	if p == nil {
 		return
 	}

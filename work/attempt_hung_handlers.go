@@ -22,14 +22,14 @@ func (w *Worker) hungLimit() int {
 
 // noteOver starts the time that a handler has to return, because its lease is lost or its job has
 // finished. The caller holds the lock.
-func (r *Run) noteOver() {
+func (r *attempt) noteOver() {
 	if r.hangTimer == nil && r.over != nil {
 		r.hangTimer = time.AfterFunc(r.worker.stopTimeout, r.hang)
 	}
 }
 
 // watchLease calls noteOver when the lease is lost, until stop is called.
-func (r *Run) watchLease() (stop func() bool) {
+func (r *attempt) watchLease() (stop func() bool) {
 	return context.AfterFunc(r.lease.Context(), func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -38,7 +38,7 @@ func (r *Run) watchLease() (stop func() bool) {
 }
 
 // hang counts the handler as hung until it returns.
-func (r *Run) hang() {
+func (r *attempt) hang() {
 	select {
 	case <-r.over:
 		return
@@ -69,14 +69,14 @@ func (w *Worker) noteHung(change int32) {
 	}
 }
 
-func (r *Run) runningSteps() (names []string) {
+func (r *attempt) runningSteps() (names []string) {
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.pass == nil {
+	if r.handler == nil {
 		return nil
 	}
-	for s := range j.pass.running {
+	for s := range r.handler.running {
 		names = append(names, s.source)
 	}
 	slices.Sort(names)

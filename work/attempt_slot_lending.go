@@ -10,7 +10,7 @@ import (
 // slot to other jobs. It takes a slot back before its code continues. Spec 9.4 and ADR 0037.
 
 // mayLend reports whether the worker's options allow a loan now.
-func (r *Run) mayLend() bool {
+func (r *attempt) mayLend() bool {
 	switch w := r.worker; {
 	case w.noPrefetch:
 		return false
@@ -30,7 +30,7 @@ func (r *Run) mayLend() bool {
 
 // tryLend lends the slot of an attempt that has been waiting since blockedAt, unless its code is running.
 // outsideCalls is how many of its functions are known to be blocked without being in a call.
-func (r *Run) tryLend(blockedAt time.Time, outsideCalls int) {
+func (r *attempt) tryLend(blockedAt time.Time, outsideCalls int) {
 	if time.Since(blockedAt) < yieldPatience || !r.mayLend() {
 		return
 	}
@@ -38,14 +38,14 @@ func (r *Run) tryLend(blockedAt time.Time, outsideCalls int) {
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if p := j.pass; p != nil && p.busyFunctions() <= outsideCalls {
-		r.slots.Lend(&r.slot, bytes+p.pendingBytes)
+	if p := r.handler; p != nil && p.busyFunctions() <= outsideCalls {
+		r.slots.Lend(&r.slot, bytes+r.engine.activity().pendingBytes)
 	}
 }
 
 // busyFunctions counts the plain handler and the step functions that are running, and are not in a call.
-func (p *pass) busyFunctions() (busy int) {
-	if p.root.calls == 0 && !p.finishing && !p.run.loadsInput.Load() && !p.run.inWorkflow() {
+func (p *handlerRun) busyFunctions() (busy int) {
+	if p.attempt.engine.activity().needsSlot && !p.finishing && !p.attempt.loadsInput.Load() {
 		busy++
 	}
 	for s := range p.running {

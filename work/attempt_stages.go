@@ -15,9 +15,9 @@ import (
 // handler that succeeds, or for its result to be stored, because thousands of waiting stacks would cost
 // more than such jobs. So each stage calls the next one, possibly in another goroutine. ADR 0037.
 
-// attempt is the state that the stages hand on.
-type attempt struct {
-	run *Run
+// stages has the state that the stages hand on.
+type stages struct {
+	attempt *attempt
 	// ctx is canceled when the worker begins to shut down, and writeCtx when it must stop writing.
 	ctx, writeCtx context.Context
 	hookEnds      runEnds
@@ -33,65 +33,82 @@ type attempt struct {
 
 // begin needs a goroutine of its own, which it gives to the handler. That is never reused, since a
 // handler may lock it to its thread, or end it.
-func (a *attempt) begin(sent time.Duration) {
-	run, w := a.run, a.run.worker
+func (s *stages) begin(sent time.Duration) {
+	run, w := s.attempt, s.attempt.worker
 	run.sent = sent
-	run.hooks = hooksOf(a.writeCtx)
-	a.writeCtx, a.hookEnds = run.beginHooks(a.writeCtx, nil)
-	lease, err := client.Keep(a.writeCtx, w.registry, run.granted, sent, w.leaseTTL)
+	run.hooks = hooksOf(s.writeCtx)
+	s.writeCtx, s.hookEnds = run.beginHooks(s.writeCtx, nil)
+	lease, err := client.Keep(s.writeCtx, w.registry, run.granted, sent, w.leaseTTL)
 	if err != nil {
 		// The handler was not started, so another worker may get the process.
-		_ = w.registry.CompleteProcessLease(a.writeCtx, registry.ProcessLeaseCompletion{ProcessID: run.process.ID, LeaseToken: run.granted.LeaseToken})
-		a.end = result{outcome: OutcomeLost, err: err}
-		a.conclude()
+		_ = w.registry.CompleteProcessLease(s.writeCtx, registry.ProcessLeaseCompletion{ProcessID: run.process.ID, LeaseToken: run.granted.LeaseToken})
+		s.end = result{outcome: OutcomeLost, err: err}
+		s.conclude()
 		return
 	}
 	w.mu.Lock()
 	run.lease = lease
 	w.mu.Unlock()
-	if end := w.prepare(a.ctx, a.writeCtx, run); end != nil {
-		a.store(*end)
-	} else if a.runHandler() {
-		pprof.SetGoroutineLabels(a.writeCtx) // the next attempts must not inherit the handler's
-		a.store(run.handlerResult(&a.output, nil))
+	if end := w.prepare(s.ctx, s.writeCtx, run); end != nil {
+		s.store(*end)
+	} else if s.runHandler() {
+		pprof.SetGoroutineLabels(s.writeCtx) // the next attempts must not inherit the handler's
+		s.store(run.engine.handlerResult(&s.output, nil))
 	}
 }
 
 // runHandler reports whether the handler has succeeded before the supervisor started. In any other
 // case, including runtime.Goexit, the supervisor ends the attempt.
-func (a *attempt) runHandler() (unsupervised bool) {
-	run, w := a.run, a.run.worker
+func (s *stages) runHandler() (unsupervised bool) {
+	run, w := s.attempt, s.attempt.worker
 	run.mu.Lock()
 	run.over = make(chan struct{})
 	run.mu.Unlock()
 	w.awaitEarlierHandler(run)
-	a.returned = make(chan struct{})
-	run.supervisor.schedule(w.followDelay(), a.supervise)
+	s.returned = make(chan struct{})
+	run.supervisor.schedule(w.followDelay(), s.supervise)
 	defer run.detach()
-	defer close(a.returned)
-	w.runPasses(run, &a.output, &a.err)
-	return a.err == nil && run.supervisor.cancel()
+	defer close(s.returned)
+	s.runEngine()
+	return s.err == nil && run.supervisor.cancel()
+}
+
+// runEngine waits for a slot, and runs the handler.
+func (s *stages) runEngine() {
+	run, w := s.attempt, s.attempt.worker
+	if granted := run.slots.Enter(&run.slot); granted != nil {
+		run.awaitSlot(granted)
+	}
+	// The wait for a slot, or for an earlier handler, may have outlasted the lease.
+	if run.skipsHandler() {
+		s.err = errNotStarted
+		return
+	}
+	if w.chaosURL != "" {
+		defer run.reportHandlerToChaos()()
+	}
+	run.engine.runHandler(&s.output, &s.err)
 }
 
 // supervise watches for requests until the handler has returned, or its job is suspended.
-func (a *attempt) supervise() {
-	run, w := a.run, a.run.worker
-	pprof.SetGoroutineLabels(a.writeCtx) // the handler may have started this goroutine
-	w.followRequests(a.writeCtx, run, run.over)
+func (s *stages) supervise() {
+	run, w := s.attempt, s.attempt.worker
+	pprof.SetGoroutineLabels(s.writeCtx) // the handler may have started this goroutine
+	w.followRequests(s.writeCtx, run, run.over)
 	<-run.over
-	if hasHappened(a.returned) {
-		a.store(run.handlerResult(&a.output, a.err))
+	if hasHappened(s.returned) {
+		s.store(run.engine.handlerResult(&s.output, s.err))
 		return
 	}
-	w.noteRunningOn(run, a.returned)
-	a.store(run.resultOf(ErrWaiting))
+	run.engine.noteRunningOn(s.returned)
+	s.store(run.resultOf(ErrWaiting))
 }
 
 // store writes the result, and releases the lease.
-func (a *attempt) store(end result) {
-	run, w := a.run, a.run.worker
-	a.end = end
-	run.releaseRunningSteps(a.writeCtx)
+func (s *stages) store(end result) {
+	run, w := s.attempt, s.attempt.worker
+	s.end = end
+	run.releaseRunningSteps(s.writeCtx)
 	run.flushText(0)
 	if end.FailsJob(&run.process) || errors.Is(end.err, errTimedOut) {
 		run.warnOfUnreadSignals()
@@ -103,36 +120,36 @@ func (a *attempt) store(end result) {
 		}
 	}
 	if _, isClient := w.registry.(*client.Client); isClient && end.outcome == OutcomeCompleted && len(end.Output.Value) <= registry.MaxJSONBytes {
-		run.lease.CompleteAndReleaseAsync(a.writeCtx, *end.Output, a.afterFirstTry)
+		run.lease.CompleteAndReleaseAsync(s.writeCtx, *end.Output, s.afterFirstTry)
 		return
 	}
-	w.finishAttempt(a.writeCtx, run, &a.end)
-	a.conclude()
+	w.finishAttempt(s.writeCtx, run, &s.end)
+	s.conclude()
 }
 
 // afterFirstTry is called with the error of the first try to store a success.
-func (a *attempt) afterFirstTry(err error) {
+func (s *stages) afterFirstTry(err error) {
 	if err != nil {
-		a.end.firstTry = err
-		a.run.worker.finishAttempt(a.writeCtx, a.run, &a.end)
+		s.end.firstTry = err
+		s.attempt.worker.finishAttempt(s.writeCtx, s.attempt, &s.end)
 	}
-	a.conclude()
+	s.conclude()
 }
 
 // conclude reports the outcome, and frees what the attempt holds.
-func (a *attempt) conclude() {
-	run, w, end := a.run, a.run.worker, &a.end
-	defer a.done()
+func (s *stages) conclude() {
+	run, w, end := s.attempt, s.attempt.worker, &s.end
+	defer s.done()
 	defer run.slots.FreeLease(&run.slot)
-	defer w.forgetRun(run)
-	run.followSuspension(a.ctx, end.outcome)
+	defer w.forgetAttempt(run)
+	run.engine.followSuspension(s.ctx, end.outcome)
 	w.recordDrained(run, end.outcome)
 	run.reporting.Store(true)
-	a.hookEnds.call(end.outcome, end.failureCode(), end.err)
+	s.hookEnds.call(end.outcome, end.failureCode(), end.err)
 	w.report(run.report(end.outcome, w.clock()), end.err)
 }
 
-func (w *Worker) forgetRun(run *Run) {
+func (w *Worker) forgetAttempt(run *attempt) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.runs, run)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -11,9 +13,65 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// attempt is the state behind a [Run] that does not depend on the engine.
+type attempt struct {
+	leased
+	worker *Worker
+	engine engine
+	// public is what the application gets.
+	public *Run
+	// handler is the current run of the handler, or nil before the first. The journal's lock guards the field.
+	handler *handlerRun
+	hooks   []Hooks
+	// over is closed when the handler has returned, or its job is suspended while it runs on.
+	over    chan struct{}
+	endOnce sync.Once
+	// supervisor is the goroutine that ends the attempt, unless the handler succeeds before it starts.
+	supervisor delayedCall
+	// reporting is set when the hooks and the observer get the outcome.
+	reporting atomic.Bool
+
+	mu sync.Mutex
+	// cause is set by the first interrupt, which may come before the handler starts.
+	cause error
+	// These say why the attempt was interrupted.
+	requested       jobs.Stop
+	draining, ended bool
+	// parking is what the suspended job waits for.
+	parking *parking
+	// aborted is set if the attempt ended for a reason that was not the handler's, such as a failed write.
+	aborted bool
+	cleanup cleanupEnd
+	// unstorable is the error of a step whose result can never be stored.
+	unstorable error
+	// hangTimer is set once the attempt is over for the cluster.
+	hangTimer *time.Timer
+}
+
+func (w *Worker) newAttempt(claim *registry.ClaimedProcess, began time.Duration) *attempt {
+	run := new(Run)
+	a := &run.attempt
+	_, isClient := w.registry.(*client.Client)
+	a.leased = leased{
+		shared: &w.shared, owner: a, process: claim.Record, granted: claim.Lease, number: claim.Attempt, began: began,
+		emptyLog: isClient && claim.EmptyLog, onlyReplays: w.checking != nil || w.dryRun != nil,
+	}
+	a.worker, a.public = w, run
+	a.engine = chooseEngine(a)
+	w.unwindEarlierHandler(a)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.runs[a] = struct{}{}
+	return a
+}
+
+func (r *attempt) journalLoaded() { r.engine.afterFirstRead() }
+
+func (r *attempt) journalChanged() { r.handler.notify() }
+
 // unstorableResult returns the error of a step whose result can never be stored. If the handler then
 // fails, with any error, the job is not retried, because that would repeat the step.
-func (r *Run) unstorableResult(step string, why error) error {
+func (r *attempt) unstorableResult(step string, why error) error {
 	err := Fail(FailureOutput, fmt.Errorf("the result of step %q cannot be stored: %w", step, why))
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -28,18 +86,18 @@ func reasonOf(request *string) (string, bool) {
 	return *request, true
 }
 
-func (r *Run) stopRequests() jobs.Stop {
+func (r *attempt) stopRequests() jobs.Stop {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.requested
 }
 
 // stopRequested reports whether the job is to be canceled or abandoned.
-func (r *Run) stopRequested() bool { return r.stopRequests().Requested() }
+func (r *attempt) stopRequested() bool { return r.stopRequests().Requested() }
 
 // abortReason returns why this worker must start no further step, or nil. A cancel request is no such
 // reason, because the handler may run clean-up steps.
-func (r *Run) abortReason() error {
+func (r *attempt) abortReason() error {
 	if err := r.lease.Err(); err != nil {
 		return err
 	}
@@ -54,7 +112,7 @@ func (r *Run) abortReason() error {
 	return nil
 }
 
-func (r *Run) parked() bool {
+func (r *attempt) parked() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.parking != nil
@@ -62,7 +120,7 @@ func (r *Run) parked() bool {
 
 // interrupt cancels the handler's context, now or when it starts. note records
 // why, under the lock.
-func (r *Run) interrupt(cause error, note func()) {
+func (r *attempt) interrupt(cause error, note func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	note()
@@ -72,48 +130,17 @@ func (r *Run) interrupt(cause error, note func()) {
 	if r.ended {
 		r.noteOver()
 	}
-	r.deliverCause()
-}
-
-// start cancels the context at once if the run was interrupted before.
-func (r *Run) start(stop context.CancelCauseFunc, withholdsCancel bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.stop, r.withholdsCancel = stop, withholdsCancel
-	r.deliverCause()
-}
-
-// deliverCause cancels the handler's context if there is a reason. The caller holds the lock.
-func (r *Run) deliverCause() {
-	onlyCanceled := r.cause == ErrCancelRequested && !r.draining && !r.ended && r.requested.Abandon == nil
-	switch {
-	case r.stop == nil || r.cause == nil:
-	case onlyCanceled && r.withholdsCancel:
-		r.limitWithholding()
-	default:
-		r.stop(r.cause)
-	}
+	r.engine.deliverCause()
 }
 
 // detach lets the attempt end without waiting for the handler.
-func (r *Run) detach() {
+func (r *attempt) detach() {
 	r.endOnce.Do(func() { close(r.over) })
 	r.supervisor.startNow()
 }
 
-func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
-	run := &Run{worker: w, registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
-	w.unwindSuspended(claim.Record.ID)
-	_, isClient := w.registry.(*client.Client)
-	run.emptyLog = isClient && claim.EmptyLog
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.runs[run] = struct{}{}
-	return run
-}
-
 // prepare returns a result if the handler must not run.
-func (w *Worker) prepare(ctx, writeCtx context.Context, run *Run) *result {
+func (w *Worker) prepare(ctx, writeCtx context.Context, run *attempt) *result {
 	if ctx.Err() != nil {
 		// The worker began to shut down while the claim was in flight.
 		run.interrupt(ErrDraining, func() { run.draining = true })
@@ -134,37 +161,16 @@ func (w *Worker) prepare(ctx, writeCtx context.Context, run *Run) *result {
 	return nil
 }
 
-// handlerResult returns the result of an attempt whose handler has run.
-func (r *Run) handlerResult(output *registry.ProcessAwaitOutput, err error) result {
-	if err != nil && r.workflow.hasVerdict() {
-		return r.workflow.finalResult(err)
-	}
-	if err != nil || r.parked() {
-		return r.resultOf(err)
-	}
-	if err := r.recordUndelivered(); err != nil {
-		return r.resultOf(err)
-	}
-	if input := r.nextInput(); input != nil {
-		return result{outcome: OutcomeContinued, nextInput: input}
-	}
-	r.reportUnused()
-	if output.Kind != registry.OutputSuccess { // the result cannot be encoded
-		err = errors.New(output.Message)
-	}
-	return endWith(jobs.End{Output: output}, err)
-}
-
 var errNotStarted = errors.New("interrupted before the handler started")
 
-func (r *Run) skipsHandler() bool {
+func (r *attempt) skipsHandler() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ended || r.draining || r.lease.Err() != nil || r.requested.SkipsHandler(&r.process, r.granted.Owner)
 }
 
 // recordStart records the start of the attempt. It returns a result if the handler must not run.
-func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
+func (w *Worker) recordStart(writeCtx context.Context, run *attempt) *result {
 	err := retryWhileTrusted(writeCtx, run.lease, func(ctx context.Context) error {
 		record, err := run.lease.RecordFirstStarted(ctx, run.granted.ClaimedAtMs)
 		if err == nil {
@@ -186,34 +192,34 @@ func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
 
 // startedByItsClaim reports whether the claim recorded the start, which implies that it found no
 // cancel or abandon request. A retried claim returns a newer record, which may have changed since.
-func (r *Run) startedByItsClaim() bool {
+func (r *attempt) startedByItsClaim() bool {
 	return r.startedHere() && r.process.UpdatedAtMs == r.granted.ClaimedAtMs && r.process.AbandonRequest == nil && !r.process.Status.State.Terminal()
 }
 
 // startedHere reports whether this attempt was the first to start the job.
-func (r *Run) startedHere() bool {
+func (r *attempt) startedHere() bool {
 	return r.process.FirstStarted != nil && r.process.FirstStarted.Owner.SameIncarnation(r.granted.Owner)
 }
 
 // mayHaveBegun reports whether this attempt may have started an owner_bound job. That is uncertain
 // if the response to recordStart was lost.
-func (r *Run) mayHaveBegun() bool {
+func (r *attempt) mayHaveBegun() bool {
 	return jobs.AtMostOnce(&r.process) && (r.process.FirstStarted == nil || r.startedHere())
 }
 
-func (r *Run) report(outcome Outcome, now time.Duration) Settled {
-	return Settled{JobID: r.process.ID, Kind: r.process.Identity.Kind, Attempt: r.attempt, Outcome: outcome, Took: now - r.began}
+func (r *attempt) report(outcome Outcome, now time.Duration) Settled {
+	return Settled{JobID: r.process.ID, Kind: r.process.Identity.Kind, Attempt: r.number, Outcome: outcome, Took: now - r.began}
 }
 
 // stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
 // store. A cleanup keeps waiting, since it has a time limit, and another attempt would repeat its step.
-func (r *Run) stopsWaiting() bool {
+func (r *attempt) stopsWaiting() bool {
 	return r.abortReason() != nil || r.stopRequests().Immediate(&r.process)
 }
 
 // checkSuspendable returns an error if the job cannot start again after a wait, or would repeat a step whose
 // result could not be recorded.
-func (r *Run) checkSuspendable() error {
+func (r *attempt) checkSuspendable() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.unstorable != nil {

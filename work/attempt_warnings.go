@@ -41,7 +41,7 @@ func isCancellation(err error) bool {
 
 // warnOfFailedCleanup precedes the write of output, which may be nil. The output of a canceled job
 // has only the reason, so nothing else shows the error.
-func (r *Run) warnOfFailedCleanup(output *registry.ProcessAwaitOutput) {
+func (r *attempt) warnOfFailedCleanup(output *registry.ProcessAwaitOutput) {
 	r.mu.Lock()
 	problem := r.cleanup.problem
 	r.mu.Unlock()
@@ -55,29 +55,29 @@ func (r *Run) warnOfFailedCleanup(output *registry.ProcessAwaitOutput) {
 }
 
 // warnOfUnreadSignals precedes the failure of the job. It ignores errors, since that failure matters more.
-func (r *Run) warnOfUnreadSignals() {
+func (r *attempt) warnOfUnreadSignals() {
 	ctx, cancel := context.WithTimeout(r.lease.Context(), min(releaseTimeout, r.lease.TrustLeft()/2))
 	defer cancel()
-	if signals, _ := r.registry.CountEventsThrough(ctx, r.ID(), rules.EventSignal, registry.MaxEventSequence); signals == 0 {
+	if signals, _ := r.worker.registry.CountEventsThrough(ctx, r.ID(), rules.EventSignal, registry.MaxEventSequence); signals == 0 {
 		return
 	}
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.pass == nil || r.readJournal(ctx, j.reads+1) != nil {
+	if r.handler == nil || r.readJournal(ctx, j.reads+1) != nil {
 		return
 	}
-	if j.pass.replay == nil {
-		j.pass.startReplay()
+	if r.handler.replay == nil {
+		r.handler.startReplay()
 	}
-	if warning := j.pass.replay.UnreadAtFailure(); warning != nil {
+	if warning := r.handler.replay.UnreadAtFailure(); warning != nil {
 		r.recordLastNote(warning)
 	}
 }
 
 // unusedSteps lists the recorded steps and waits that the handler has not reached.
-func (p *pass) unusedSteps() (names []string) {
-	if p.run.readJournal(p.run.lease.Context(), 1) != nil {
+func (p *handlerRun) unusedSteps() (names []string) {
+	if p.attempt.readJournal(p.attempt.lease.Context(), 1) != nil {
 		return nil
 	}
 	if p.replay == nil {
@@ -91,17 +91,24 @@ func (p *pass) unusedSteps() (names []string) {
 	return journal.FirstNames(names)
 }
 
+// leftovers is what a handler that has succeeded has started, and not waited for.
+type leftovers struct {
+	steps []string
+	// signals were taken by its waits.
+	signals journal.SignalSet
+}
+
 // reportUnused logs the recorded steps that do not fit the handler, and shows them on the job. It is
 // for the attempt that succeeds: only then is it known that the handler will not ask for them.
-func (r *Run) reportUnused() {
+func (r *attempt) reportUnused(left leftovers) {
 	hasSteps := func(t registry.ProcessEventType) bool { return t.Name == EventStep }
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.lastRead == 0 && (r.attempt == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
+	if j.lastRead == 0 && (r.number == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
 		return
 	}
-	r.warnOfDropped(j.pass.dropped)
+	r.warnOfDropped(left.steps)
 	report := func(message string, names []string) {
 		if len(names) == 0 {
 			return
@@ -109,17 +116,16 @@ func (r *Run) reportUnused() {
 		r.logAfterUnlock(slog.LevelWarn, message, "steps", names)
 		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
 	}
-	report(journal.UnreachedWarning, j.pass.unusedSteps())
-	if replay := j.pass.replay; replay != nil {
-		undelivered := j.pass.root.signals.report(replay.Journal).Undelivered
-		if warning := replay.UnreadWarning(undelivered); warning != nil {
+	report(journal.UnreachedWarning, r.handler.unusedSteps())
+	if replay := r.handler.replay; replay != nil {
+		if warning := replay.UnreadWarning(left.signals); warning != nil {
 			r.recordWarning("", warning.Error.Message)
 		}
 	}
 	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.reshaped))
 }
 
-func (r *Run) warnOfDropped(names []string) {
+func (r *attempt) warnOfDropped(names []string) {
 	if len(names) > 0 {
 		r.warn(rules.WarningStepDropped, fmt.Sprintf("calls were dropped because the function that started them returned: %q: wait for its goroutines", names))
 	}
@@ -127,7 +133,7 @@ func (r *Run) warnOfDropped(names []string) {
 
 // recordLastNote tries once, since the failure matters more. The attempt is over, so its copy of the journal
 // does not need the note.
-func (r *Run) recordLastNote(note *journal.Entry) {
+func (r *attempt) recordLastNote(note *journal.Entry) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.lease.Context()), min(releaseTimeout, r.lease.TrustLeft()/2))
 	defer cancel()
 	request, err := note.Request()

@@ -20,7 +20,7 @@ const (
 )
 
 // vacateSlot yields, or else tries to lend the slot, and reports whether the attempt has yielded.
-func (r *Run) vacateSlot(blockedAt time.Time) bool {
+func (r *attempt) vacateSlot(blockedAt time.Time) bool {
 	if r.tryYield(blockedAt) {
 		return true
 	}
@@ -30,15 +30,15 @@ func (r *Run) vacateSlot(blockedAt time.Time) bool {
 
 // tryYield ends the attempt if that loses nothing, and reports whether it has yielded. The caller has
 // been waiting since blockedAt, and does not hold the journal's lock.
-func (r *Run) tryYield(blockedAt time.Time) bool {
+func (r *attempt) tryYield(blockedAt time.Time) bool {
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	// Jobs that come back only to find the same obstacle would together keep all slots busy.
-	probing := r.attempt > 1 && !r.transferred.Load()
+	probing := r.number > 1 && !r.transferred.Load()
 	// The next chance may be a second away, and an attempt that times out counts as a failure.
 	due := time.Since(blockedAt) >= yieldPatience || r.longestWait(0) < yieldPatience
-	if p := j.pass; p != nil && (probing || due) && p.mayYield() {
+	if p := r.handler; p != nil && (probing || due) && p.mayYield() {
 		r.yielded.Store(true)
 		p.cancel(p.halt(ErrWaiting))
 	}
@@ -46,26 +46,27 @@ func (r *Run) tryYield(blockedAt time.Time) bool {
 }
 
 // keepsLease reports whether the attempt cannot yield now, however long it has waited.
-func (r *Run) keepsLease() bool {
+func (r *attempt) keepsLease() bool {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	return !r.journal.pass.mayYield()
+	return !r.handler.mayYield()
 }
 
 // mayYield reports whether a replay would get to the same point without repeating any work.
-func (p *pass) mayYield() bool {
+func (p *handlerRun) mayYield() bool {
+	code := p.attempt.engine.activity()
 	// Children are registered in the background, while the handler may be working outside of any step.
-	blocked := p.root.calls > 0 || p.run.loadsInput.Load()
-	holdsWork := p.pins > 0 || p.finishing || len(p.root.interrupted) > 0
-	return blocked && !holdsWork && p.stop == nil && !p.run.stopRequested() && p.run.checkSuspendable() == nil
+	blocked := code.inCall || p.attempt.loadsInput.Load()
+	holdsWork := p.pins > 0 || p.finishing || code.holdsWork
+	return blocked && !holdsWork && p.stop == nil && !p.attempt.stopRequested() && p.attempt.checkSuspendable() == nil
 }
 
 // pin keeps the attempt from yielding until unpin, because it has something that the journal lacks.
-func (p *pass) pin()   { p.pins++ }
-func (p *pass) unpin() { p.pins-- }
+func (p *handlerRun) pin()   { p.pins++ }
+func (p *handlerRun) unpin() { p.pins-- }
 
 // afterYield returns the last write of an attempt that has yielded.
-func (r *Run) afterYield() jobs.End {
-	delayMs := min(max(r.attempt, 1)*yieldDelayMs, maxYieldDelayMs)
+func (r *attempt) afterYield() jobs.End {
+	delayMs := min(max(r.number, 1)*yieldDelayMs, maxYieldDelayMs)
 	return jobs.End{Retry: &registry.Retry{NotBefore: registry.Moment{AfterMs: delayMs - rand.N(delayMs/2)}}}
 }

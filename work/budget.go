@@ -58,10 +58,10 @@ func ReportUsage(ctx context.Context, used Units) error {
 		return err
 	}
 	s := scopeOf(ctx).step
-	if s == nil || s.parent == nil || s.counted {
+	if s == nil || s.depth == 0 || s.counted {
 		return Fail(FailureInvalidStep, errors.New("work.ReportUsage needs the context that work.Do passes to a step's function, because a replay would count anything else again"))
 	}
-	run := s.pass.run
+	run := s.handler.attempt
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
 	if s.returned {

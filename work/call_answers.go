@@ -21,7 +21,7 @@ type answerCheck struct {
 	lenient bool
 }
 
-func (a answerCheck) rejects(c *call) bool { return !a.lenient || rules.Strict(&c.run.process) }
+func (a answerCheck) rejects(c *baseCall) bool { return !a.lenient || rules.Strict(&c.attempt.process) }
 
 // checkType reports a type with a field that no answer can set.
 func (a answerCheck) checkType() error {
@@ -34,12 +34,12 @@ func (a answerCheck) checkType() error {
 }
 
 // check takes an answer that has decoded. It returns an error if the question has to be asked again.
-func (a answerCheck) check(c *call, path journal.Path, offer *journal.Entry) error {
-	if !c.named && c.replay.MovedPast(offer) { // an earlier attempt has acted on it
+func (a answerCheck) check(c *baseCall, path journal.Path, offer *journal.Entry) error {
+	if !c.named && c.handler.replay.MovedPast(offer) { // an earlier attempt has acted on it
 		return nil
 	}
 	if !c.named && valuecheck.GeneratedIn(a.typ, offer.Answer()) != nil { // named calls check what they have recorded
-		c.run.warn(rules.WarningValueChanged, fmt.Sprintf("the answer to question %q %s", path, valuecheck.GeneratedProblem))
+		c.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("the answer to question %q %s", path, valuecheck.GeneratedProblem))
 	}
 	answer, err := jsontext.Decode(offer.Answer(), registry.MaxJSONDepth)
 	if err != nil {
@@ -60,13 +60,13 @@ func (a answerCheck) check(c *call, path journal.Path, offer *journal.Entry) err
 		err = fmt.Errorf("%s is missing or null: send it, or make it optional with a pointer or omitempty", missing)
 	}
 	if unsent != "" && err == nil { // the UnmarshalJSON may mean it to be optional
-		c.run.warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %s", path, unsent))
+		c.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %s", path, unsent))
 	}
 	if a.rejects(c) {
 		return err
 	}
 	if err = errors.Join(err, a.checkType()); err != nil {
-		c.run.warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %v", path, err))
+		c.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %v", path, err))
 	}
 	return nil
 }

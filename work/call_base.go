@@ -6,45 +6,67 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// baseCall is the part of a call of a step or wait that both engines have. Its methods expect the
+// journal's lock, unless they say otherwise.
+type baseCall struct {
+	attempt *attempt
+	handler *handlerRun
+	// caller is the function that has made the call. It is nil in a workflow.
+	caller nesting
+	// named is false for the deprecated calls, whose errors do not end the attempt.
+	named bool
+	// cleanup means that a plain handler had received the job's cancellation when the call began.
+	cleanup bool
+	// over is set when the call has returned. [IdempotencyKey] reads it without the lock.
+	over atomic.Bool
+	// written is the last entry that the call has stored, and writtenValue was its value, so that a large
+	// one need not be downloaded.
+	written      *journal.Entry
+	writtenValue registry.JSON
+	// observed is nil unless the call runs a step's function for which there are hooks.
+	observed *observedStep
+}
+
 // read brings the journal up to date. A named call, or one in a job that cleans up, does so even if
 // ctx is done, because it still returns recorded outcomes.
-func (c *call) read(ctx context.Context, number uint64) error {
-	j := &c.run.journal
+func (c *baseCall) read(ctx context.Context, number uint64) error {
+	j := &c.attempt.journal
 	if j.lastRead >= number {
 		return nil
 	}
-	if !c.named && !c.run.cleansUp() {
-		return c.run.readJournal(ctx, number)
+	if !c.named && !c.attempt.cleansUp() {
+		return c.attempt.readJournal(ctx, number)
 	}
-	ctx = c.run.whileLeased(ctx)
+	ctx = c.attempt.whileLeased(ctx)
 	var err error
 	j.unlocked(func() {
-		err = c.run.store(ctx, func(ctx context.Context) error {
+		err = c.attempt.store(ctx, func(ctx context.Context) error {
 			j.mu.Lock()
 			defer j.mu.Unlock()
-			return c.run.readJournal(ctx, number)
+			return c.attempt.readJournal(ctx, number)
 		})
 	})
 	return c.workerError(err)
 }
 
 // end ends the attempt, and returns the error for the handler.
-func (c *call) end(reason error) error {
-	for s := c.step; s != nil; s = s.parent {
-		s.stopped = true
+func (c *baseCall) end(reason error) error {
+	if c.caller != nil {
+		c.caller.markStopped()
 	}
-	return c.halt(reason)
+	return c.handler.halt(reason)
 }
 
 // workerError handles an error that is not the step's. After a named call it ends the attempt, so that a
 // handler cannot mistake it for a failure and fall back.
-func (c *call) workerError(err error) error {
+func (c *baseCall) workerError(err error) error {
 	if err != nil && c.named {
 		return c.end(err)
 	}
@@ -52,20 +74,20 @@ func (c *call) workerError(err error) error {
 }
 
 // stopError returns the error that has ended the attempt, or nil.
-func (c *call) stopError() error {
-	if c.stop != nil {
-		return c.end(c.stop)
+func (c *baseCall) stopError() error {
+	if c.handler.stop != nil {
+		return c.end(c.handler.stop)
 	}
 	if c.named {
-		return c.workerError(c.run.abortReason())
+		return c.workerError(c.attempt.abortReason())
 	}
 	return nil
 }
 
 // writeError handles the error, if any, with which an entry was not stored.
-func (c *call) writeError(entry *journal.Entry, err error) error {
+func (c *baseCall) writeError(entry *journal.Entry, err error) error {
 	if entry.Child != "" && errors.Is(err, registry.ErrLifeEnded) {
-		c.run.journal.children.forgetFailures()
+		c.attempt.journal.children.forgetFailures()
 		return errChildContinued
 	}
 	if entry.Prompt != nil && journal.NeverStored(err) {
@@ -75,19 +97,19 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 		return c.end(Code(FailureUnsupported, err))
 	}
 	if journal.NeverStored(err) {
-		err = c.run.unstorableResult(cmp.Or(entry.Name, entry.Path.String()), err)
+		err = c.attempt.unstorableResult(cmp.Or(entry.Name, entry.Path.String()), err)
 	}
 	return c.workerError(err)
 }
 
 // missing ends the attempt because an outcome refers to an event that is not in the journal.
-func (c *call) missing(path journal.Path, what string) error {
+func (c *baseCall) missing(path journal.Path, what string) error {
 	return c.end(Code(FailureStepChanged, fmt.Errorf("the journal has the outcome of %q, but not its %s", path, what)))
 }
 
-// download is [Run.download] for a call, and ends the attempt after an error.
-func (c *call) download(at registry.ValueLocation) (value registry.JSON, err error) {
-	c.run.journal.unlocked(func() { value, err = c.run.download(at) })
+// download reads a large value without the lock, and ends the attempt after an error.
+func (c *baseCall) download(at registry.ValueLocation) (value registry.JSON, err error) {
+	c.attempt.journal.unlocked(func() { value, err = c.attempt.download(at) })
 	if err != nil {
 		return nil, c.end(err)
 	}
@@ -95,19 +117,19 @@ func (c *call) download(at registry.ValueLocation) (value registry.JSON, err err
 }
 
 // valueOf returns the value of an entry.
-func (c *call) valueOf(entry *journal.Entry) (registry.JSON, error) {
+func (c *baseCall) valueOf(entry *journal.Entry) (registry.JSON, error) {
 	switch {
 	case entry.Large == nil:
 		return entry.Value, nil
 	case entry == c.written:
 		return c.writtenValue, nil
 	}
-	at := registry.ValueLocation{ProcessID: c.run.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.run.process.Life}
-	return c.run.worker.journals.cachedValue(entry.Large, func() (registry.JSON, error) { return c.download(at) })
+	at := registry.ValueLocation{ProcessID: c.attempt.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.attempt.process.Life}
+	return c.attempt.shared.journals.cachedValue(entry.Large, func() (registry.JSON, error) { return c.download(at) })
 }
 
-func (c *call) dueTime(timer journal.Path) (time.Time, error) {
-	start := c.replay.Start(timer)
+func (c *baseCall) dueTime(timer journal.Path) (time.Time, error) {
+	start := c.handler.replay.Start(timer)
 	if start == nil {
 		return time.Time{}, c.missing(timer, "start")
 	}

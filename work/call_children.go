@@ -22,7 +22,7 @@ func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
 }
 
 // newChild builds the registration of a child, except for its name.
-func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
+func (r *attempt) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
 	var id string
 	inherit := func(child *registry.ProcessRegistration) {
 		jobs.Inherit(child, &r.process, nowMs())
@@ -43,7 +43,7 @@ func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessR
 }
 
 // alterationOfChild returns how the input of a child changes when it is stored, or nil.
-func (r *Run) alterationOfChild(kind string, input any) (altered *valuecheck.Alteration) {
+func (r *attempt) alterationOfChild(kind string, input any) (altered *valuecheck.Alteration) {
 	if kind == r.Kind() {
 		altered = valuecheck.AlterationOfInput(input)
 	} else {
@@ -55,8 +55,8 @@ func (r *Run) alterationOfChild(kind string, input any) (altered *valuecheck.Alt
 	return altered
 }
 
-func (c *call) checkChildKind(path journal.Path, kind string) error {
-	if start := c.replay.Start(path); start != nil && start.JobKind != kind {
+func (c *baseCall) checkChildKind(path journal.Path, kind string) error {
+	if start := c.handler.replay.Start(path); start != nil && start.JobKind != kind {
 		return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", path, start.JobKind, kind)))
 	}
 	return nil
@@ -77,14 +77,14 @@ func spawnError(err error) error {
 }
 
 // childResult returns the result of a child that has succeeded.
-func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
+func (c *baseCall) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
 	if start.Detached {
 		return c.valueOf(outcome)
 	}
-	if err := c.run.readChildren(ctx, []string{start.Child}); err != nil {
+	if err := c.attempt.readChildren(ctx, []string{start.Child}); err != nil {
 		return nil, c.workerError(err)
 	}
-	child := c.run.journal.children.finished[start.Child]
+	child := c.attempt.journal.children.finished[start.Child]
 	if child == nil || child.Failed() {
 		return nil, c.missing(start.Path, "child's result")
 	}
@@ -92,4 +92,9 @@ func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (
 		return c.download(registry.ValueLocation{ProcessID: start.Child, Entry: registry.EntryResult})
 	}
 	return child.Output.Value, nil
+}
+
+// readChildren adds those of the children that have finished to the journal's cache.
+func (r *attempt) readChildren(ctx context.Context, ids []string) error {
+	return handlerError(r.lookUpChildren(ctx, ids))
 }

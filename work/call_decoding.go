@@ -17,67 +17,73 @@ import (
 )
 
 // decodeResult decodes the recorded result of a step.
-func decodeResult[T any](c *call, entry *journal.Entry) (none T, err error) {
+func (c *baseCall) decodeResult(t reflect.Type, entry *journal.Entry) (any, error) {
 	text, err := c.valueOf(entry)
 	if err != nil {
-		return none, err
+		return nil, err
 	}
-	value, err := decodeRecorded[T](c, entry, text)
-	if err != nil || entry.Sequence > c.run.journal.inherited || !valuecheck.TraitsOf(reflect.TypeFor[T]()).HoldsStruct {
+	value, err := c.decodeRecorded(t, entry, text)
+	if err != nil || entry.Sequence > c.attempt.journal.inherited || !valuecheck.TraitsOf(t).HoldsStruct {
 		return value, err
 	}
 	var renamed *valuecheck.Renaming
-	c.run.journal.unlocked(func() {
-		if valuecheck.HasUnknownFields[T](text) {
-			renamed = valuecheck.RenamingIn(reflect.TypeFor[T](), text, valuecheck.Field.IsAlwaysEncoded)
+	c.attempt.journal.unlocked(func() {
+		if valuecheck.HasUnknownFields(t, text) {
+			renamed = valuecheck.RenamingIn(t, text, valuecheck.Field.IsAlwaysEncoded)
 		}
 	})
 	if err := c.checkRenaming(cmp.Or(entry.Name, entry.Path.String()), renamed); err != nil {
-		return none, err
+		return nil, err
 	}
 	return value, nil
 }
 
 // decodeReceived decodes a signal, an answer or the result of a child, which the call at path has got.
-func decodeReceived[T any](c *call, path journal.Path, entry *journal.Entry) (T, error) {
-	value, err := decodeRecorded[T](c, entry, entry.Value)
+func (c *baseCall) decodeReceived(t reflect.Type, path journal.Path, entry *journal.Entry) (any, error) {
+	value, err := c.decodeRecorded(t, entry, entry.Value)
 	if err == nil {
-		c.run.suspectRenaming(fmt.Sprintf("the value of %q", path), reflect.TypeFor[T](), entry.Value)
+		c.attempt.suspectRenaming(fmt.Sprintf("the value of %q", path), t, entry.Value)
 	}
 	return value, err
 }
 
-func decodeRecorded[T any](c *call, entry *journal.Entry, text registry.JSON) (value T, err error) {
-	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
-	c.run.journal.unlocked(func() {
-		err = c.decode(text, &value)
-		reshaped = err == nil && inherited && valuecheck.HasUnknownFields[T](text)
+func (c *baseCall) decodeRecorded(t reflect.Type, entry *journal.Entry, text registry.JSON) (value any, err error) {
+	inherited, reshaped := entry.Sequence <= c.attempt.keptEvents(), false
+	c.attempt.journal.unlocked(func() {
+		value, err = c.decode(t, text)
+		reshaped = err == nil && inherited && valuecheck.HasUnknownFields(t, text)
 	})
 	if reshaped {
-		c.run.journal.reshaped = append(c.run.journal.reshaped, entry.Name)
+		c.attempt.journal.reshaped = append(c.attempt.journal.reshaped, entry.Name)
 	}
-	var none T
 	if err == nil {
-		if err := checkGenerated[T](c, fmt.Sprintf("the value of %q", cmp.Or(entry.Name, entry.Path.String())), text); err != nil {
-			return none, err
+		if err := c.checkGenerated(t, fmt.Sprintf("the value of %q", cmp.Or(entry.Name, entry.Path.String())), text); err != nil {
+			return nil, err
 		}
 		return value, nil
 	}
-	err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err)
+	err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, t, err)
 	switch {
 	case inherited: // an operator is watching, and every further attempt would say the same
 		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
-	case entry.Kind == journal.KindResult && entry.Sequence > c.run.journal.inherited && rules.Strict(&c.run.process):
+	case entry.Kind == journal.KindResult && entry.Sequence > c.attempt.journal.inherited && rules.Strict(&c.attempt.process):
 		// This very code has written it, so nothing has changed, and a retry cannot help.
 		err = Fail(FailureOutput, fmt.Errorf("%w. Correct the type and continue the job, with --from to run the step again", err))
 	case c.named:
 		err = Code(FailureStepChanged, err)
 	}
-	return none, c.workerError(err)
+	return nil, c.workerError(err)
 }
 
-// decode decodes a recorded value. Named calls take 1.0 as an integer, as JSON Schema does.
-func (c *call) decode(text registry.JSON, value any) error {
+// decode decodes a recorded value as a t. It needs no lock.
+func (c *baseCall) decode(t reflect.Type, text registry.JSON) (any, error) {
+	value := reflect.New(t)
+	err := c.decodeInto(text, value.Interface())
+	return value.Elem().Interface(), err
+}
+
+// decodeInto takes a pointer. Named calls take 1.0 as an integer, as JSON Schema does.
+func (c *baseCall) decodeInto(text registry.JSON, value any) error {
 	err := c.decodeAsWritten(text, value)
 	mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	if !ok || !c.named || !strings.HasPrefix(mismatch.Value, "number ") {
@@ -103,7 +109,7 @@ func asInteger(n json.Number) json.Number {
 }
 
 // decodeAsWritten keeps numbers in interface values exact for named calls.
-func (c *call) decodeAsWritten(text registry.JSON, value any) error {
+func (c *baseCall) decodeAsWritten(text registry.JSON, value any) error {
 	// A Decoder allocates 2 KiB for the smallest value.
 	if !c.named || !valuecheck.TraitsOf(reflect.TypeOf(value)).HoldsInterface {
 		if len(text) <= registry.MaxJSONBytes { // it may be cached, and an UnmarshalJSON may retain or change it

@@ -53,7 +53,7 @@ func labelMap(labels []registry.Label) map[string]string {
 }
 
 // endSpawns tells the hooks that children were registered, or with an error that they never will be.
-func (p *pass) endSpawns(children []journal.Write, err error) {
+func (p *handlerRun) endSpawns(children []journal.Write, err error) {
 	for _, w := range children {
 		ends := p.submitEnds[w.Child.ID]
 		if ends == nil {
@@ -65,7 +65,7 @@ func (p *pass) endSpawns(children []journal.Write, err error) {
 			job = jobOf(registry.ProcessRecord{ProcessRegistration: *w.Child, CreatedAtMs: w.Entry.AtMs})
 			job.State = registry.StateRunning
 		}
-		p.run.journal.mu.afterUnlock(func() { ends.call(job, err) })
+		p.attempt.journal.mu.afterUnlock(func() { ends.call(job, err) })
 	}
 }
 
@@ -73,15 +73,15 @@ func (p *pass) endSpawns(children []journal.Write, err error) {
 type runEnds []func(Outcome, string, error)
 
 // beginHooks calls the Step hooks, or the Attempt hooks if step is nil.
-func (r *Run) beginHooks(ctx context.Context, step *string) (context.Context, runEnds) {
+func (r *attempt) beginHooks(ctx context.Context, step *string) (context.Context, runEnds) {
 	var ends runEnds
 	for _, h := range r.hooks {
 		var end func(Outcome, string, error)
 		switch {
 		case step == nil && h.Attempt != nil:
-			ctx, end = h.Attempt(ctx, r)
+			ctx, end = h.Attempt(ctx, r.public)
 		case step != nil && h.Step != nil:
-			ctx, end = h.Step(ctx, r, *step)
+			ctx, end = h.Step(ctx, r.public, *step)
 		}
 		if end != nil {
 			ends = append(ends, end)
@@ -105,22 +105,22 @@ type observedStep struct {
 }
 
 // observeStep makes one run of a step's function, and then tells the Step hooks its outcome.
-func (c *call) observeStep(ctx context.Context, name string, run func() (*journal.Entry, error)) (entry *journal.Entry, err error) {
-	if c.run.hooks == nil {
+func (c *baseCall) observeStep(ctx context.Context, name string, run func() (*journal.Entry, error)) (entry *journal.Entry, err error) {
+	if c.attempt.hooks == nil {
 		return run()
 	}
 	step := &observedStep{name: name, ctx: ctx}
 	c.observed, err = step, errUnwound
 	defer func() {
 		outcome, code, cause := stepOutcome(entry, err)
-		c.run.journal.mu.afterUnlock(func() { step.ends.call(outcome, code, cause) })
+		c.attempt.journal.mu.afterUnlock(func() { step.ends.call(outcome, code, cause) })
 	}()
 	return run()
 }
 
 // begin calls the Step hooks, and adds their values to the function's context. The step already counts
 // as running then, because the journal's lock must be free, and other calls may end the pass meanwhile.
-func (s *observedStep) begin(ctx context.Context, r *Run) context.Context {
+func (s *observedStep) begin(ctx context.Context, r *attempt) context.Context {
 	var values context.Context
 	values, s.ends = r.beginHooks(s.ctx, &s.name)
 	return withValuesOf(ctx, values)

@@ -12,16 +12,15 @@ import (
 
 // probePromptSupport returns a failure if the cluster is too old for the validation or the approvers of a
 // question. An older leader would store the question all the same, and then accept any answer.
-func (r *Run) probePromptSupport(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
-	records := r.worker.checking == nil && r.worker.dryRun == nil
-	if prompt.Approvers != nil && records {
+func (r *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
+	if prompt.Approvers != nil && !r.onlyReplays {
 		return r.probeApprovers(ctx) // a cluster that enforces those also validates
 	}
 	if !prompt.Validated {
 		return nil, nil
 	}
 	err = registry.ErrUnsupported
-	if questions, ok := r.registry.(registry.Questions); ok {
+	if questions, ok := r.worker.registry.(registry.Questions); ok {
 		_, err = questions.ListQuestions(ctx, registry.QuestionFilter{ProcessID: r.ID()}, registry.PageRequest{Size: 1})
 	}
 	if errors.Is(err, registry.ErrUnsupported) {
@@ -30,8 +29,8 @@ func (r *Run) probePromptSupport(ctx context.Context, prompt *journal.Prompt) (f
 	return nil, err
 }
 
-func (r *Run) probeApprovers(ctx context.Context) (failure, err error) {
-	cluster, ok := r.registry.(interface {
+func (r *attempt) probeApprovers(ctx context.Context) (failure, err error) {
+	cluster, ok := r.worker.registry.(interface {
 		ClusterStatus(context.Context) (registry.ClusterStatus, error)
 	})
 	if !ok {

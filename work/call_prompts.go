@@ -22,8 +22,8 @@ func (p *Prompt) encode() (stored *journal.Prompt, err error) {
 }
 
 // checkPayload ends the attempt if a question was asked about something else.
-func (c *call) checkPayload(path journal.Path, payload registry.JSON) error {
-	start := c.replay.Round(path, 1)
+func (c *baseCall) checkPayload(path journal.Path, payload registry.JSON) error {
+	start := c.handler.replay.Round(path, 1)
 	if payload == nil || start == nil || start.Prompt == nil || start.Prompt.Payload == nil {
 		return nil
 	}
@@ -98,11 +98,11 @@ func isEmpty(value any) bool {
 }
 
 // checkEnforced ends the attempt if the leader may ignore the prompt's validation or approvers.
-func (c *call) checkEnforced(ctx context.Context, prompt *journal.Prompt) (err error) {
+func (c *baseCall) checkEnforced(ctx context.Context, prompt *journal.Prompt) (err error) {
 	var failure error
-	c.run.journal.unlocked(func() {
-		err = retryWhileTrusted(c.run.whileLeased(ctx), c.run.lease, func(ctx context.Context) (err error) {
-			failure, err = c.run.probePromptSupport(ctx, prompt)
+	c.attempt.journal.unlocked(func() {
+		err = retryWhileTrusted(c.attempt.whileLeased(ctx), c.attempt.lease, func(ctx context.Context) (err error) {
+			failure, err = c.attempt.probePromptSupport(ctx, prompt)
 			return err
 		})
 	})
@@ -120,7 +120,7 @@ type round struct {
 }
 
 // send sends the round unless its time is over, and returns its deadline.
-func (r round) send(ctx context.Context, run *Run, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
+func (r round) send(ctx context.Context, run *attempt, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
 	if !journal.KeepsDeadline(&run.process, r.n, previous.untilMs) {
 		return now.Add(within).UnixMilli(), send(ctx, r.number)
 	}

@@ -11,10 +11,11 @@ import (
 
 // scope is the context value that tells a call where it is made.
 type scope struct {
-	step *stepRun
+	// step is nil in a workflow's own code.
+	step *stepFunction
 	path journal.Path
-	// item is the innermost item of a Map in that function, or nil.
-	item *mapItem
+	// item is what the engine for plain jobs knows of the innermost item of a Map in that function, or nil.
+	item any
 }
 
 type scopeKey struct{}
@@ -26,14 +27,14 @@ func scopeOf(ctx context.Context) scope {
 
 // checkKeyIsCurrent reports the use of a finished step's key, with which a service would drop the request of a
 // later step. It does not panic, because the caller may be a goroutine that nothing recovers.
-func (s *stepRun) checkKeyIsCurrent() {
+func (s *stepFunction) checkKeyIsCurrent() {
 	// The lock may be held for an Error or UnmarshalJSON method that is the caller, or waits for it.
 	if !s.call.over.Load() {
 		return
 	}
-	p := s.pass
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
+	p := s.handler
+	p.attempt.journal.mu.Lock()
+	defer p.attempt.journal.mu.Unlock()
 	if p.stop != nil || p.replay.Outcome(s.path) == nil {
 		return
 	}
@@ -41,8 +42,8 @@ func (s *stepRun) checkKeyIsCurrent() {
 		"call work.IdempotencyKey in the function of each step, with the context that it received", s.path)
 	// Only the stack shows that the key serves another step. A goroutine that works for later steps looks like a
 	// harmless one that its step has left behind, such as the loser of a hedged request.
-	if inspectStack().steps == 0 || !p.run.journal.trace.Strict {
-		p.run.warn(rules.WarningStaleKey, message)
+	if inspectStack().steps == 0 || !rules.Strict(&p.attempt.process) {
+		p.attempt.warn(rules.WarningStaleKey, message)
 		return
 	}
 	for running := range p.running {

@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,56 +16,76 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file has the parts of a step that plain jobs and workflows share.
+// This file runs a step's function once, and turns its outcome into an entry of the journal.
 
-// resultEntry encodes what a step's function has returned. An error ends the attempt.
-func (c *call) resultEntry(s *stepRun, value any, o stepOptions) (*journal.Entry, error) {
-	if s.transactional {
-		committed := value.(*jobs.StepResult)
-		return &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: committed.Value, Hints: committed.Hints}, nil
-	}
-	text, err := c.encodeResult(s, value, o.result)
-	if err != nil {
-		return nil, c.end(c.run.unstorableResult(s.path.String(), err))
-	}
-	return &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text}, nil
+// stepCall has the arguments of [Do].
+type stepCall struct {
+	name string
+	run  func(context.Context) (any, error)
+	// function is the application's, which run calls.
+	function any
+	result   reflect.Type
+	opts     []StepOption
+	// invalid is what is wrong with them, which has to end the attempt.
+	invalid error
 }
 
-// failureEntry returns the retry or the final failure for the error of a step's function.
-func (c *call) failureEntry(s *stepRun, err error, timedOut bool, o stepOptions) *journal.Entry {
-	failure := failureOf(err)
-	timedOut = timedOut && !failure.Permanent(c.replay.Journal)
-	if timedOut {
-		failure.Code, failure.Message = FailureStepTimeout, journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))
-	}
-	if s.meter.Once {
-		jobs.OnlyRun(&o.RetryPolicy, failure)
-	}
-	if s.meter.Once && timedOut {
-		failure.Code = registry.FailureOutcomeUnknown
-	}
-	c.run.worker.addTraceback(failure, err, o.function)
-	return o.AfterFailure(c.replay.Journal, s.path, failure)
-}
-
-func (c *call) logRetry(entry *journal.Entry) {
-	if entry.Kind == journal.KindRetry && entry.Error != nil {
-		c.run.logAfterUnlock(slog.LevelWarn, "step failed; will retry", "step", entry.Path.String(), "attempts", entry.Attempts,
-			"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
+func newStepCall[T any](name string, fn func(context.Context) (T, error), opts []StepOption) stepCall {
+	return stepCall{
+		name: name, function: fn, result: reflect.TypeFor[T](), opts: opts,
+		run:     func(ctx context.Context) (any, error) { return fn(ctx) },
+		invalid: cmp.Or(rules.ValidatePresent("fn", fn), rules.ValidateAllPresent("opts", opts)),
 	}
 }
 
-func optionsOf[T any](c *call, opts []StepOption) *stepOptions {
-	o := &stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
-	for _, opt := range opts {
+func (s stepCall) options(job *registry.ProcessRecord) *stepOptions {
+	o := &stepOptions{RetryPolicy: jobs.RetryPolicyOf(job), result: s.result, function: s.function}
+	for _, opt := range s.opts {
 		opt(o)
 	}
 	return o
 }
 
-// callFunction calls a step's function, cancels ctx, and waits for the inner calls that the function has left running.
-func (c *call) callFunction(ctx context.Context, cancel func(), s *stepRun, fn func(context.Context) (any, error), timeout time.Duration) (value any, timedOut bool, err error) {
-	defer cancel()
+// stepFunction is one run of a step's function. The journal's lock guards it.
+type stepFunction struct {
+	handler *handlerRun
+	// call is the one that runs the function.
+	call *baseCall
+	// ctx is the context that the function was given.
+	ctx context.Context
+	// path is empty for a plain handler, and for a deprecated Step that cannot be a scope.
+	path journal.Path
+	// keySuffix follows a path in the function's idempotency keys.
+	keySuffix journal.Path
+	// transactional marks the function of a SQL step, and counted that of a deprecated Step.
+	transactional, counted bool
+	// source identifies its text, and streams are those that it has written to.
+	source  string
+	streams []string
+	// meter is nil for a plain handler and for a deprecated Step.
+	meter  *meter
+	began  time.Time
+	tookMs uint64
+	// stopped is set when the attempt has ended in a way that makes the function's outcome worthless.
+	returned, stopped bool
+
+	// depth is 1 in a workflow. A plain handler counts as a function of depth 0, and its steps can have steps.
+	depth int
+	// calls counts the inner calls in progress. Like nesting, it stays zero in a workflow.
+	calls   int
+	nesting nesting
+}
+
+// nesting is a function of a plain job, which can make calls of its own.
+type nesting interface {
+	// markStopped marks the function and those around it.
+	markStopped()
+	noteReturn()
+}
+
+// callFunction calls a step's function under its timeout, and recovers a panic. It calls returned with the
+// function's error while the timeout's context is still live.
+func (c *baseCall) callFunction(ctx context.Context, s *stepFunction, fn func(context.Context) (any, error), timeout time.Duration, returned func(error)) (value any, timedOut bool, err error) {
 	if timeout != 0 {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, timeout)
@@ -88,50 +109,38 @@ func (c *call) callFunction(ctx context.Context, cancel func(), s *stepRun, fn f
 		probeError(err)
 	})
 	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
-	var dropped []string
-	s.succeeded = err == nil
-	if s.calls > 0 && s.succeeded {
-		dropped = c.droppedSteps(s)
-	}
-	cancel()
-	if s.calls > 0 {
-		c.removeInFlight()
-		c.waitUntil(func() bool { return s.calls == 0 })
-		c.inFlight++
-	}
-	c.run.warnOfDropped(dropped)
+	returned(err)
 	return value, timedOut, err
 }
 
 // runStep calls a step's function. name and index identify it for `holdfast break`.
-func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint64, fn func(context.Context)) {
-	s.pass, s.parent, s.depth, s.ctx = c.pass, c.step, c.step.depth+1, ctx
-	s.call = c
-	c.running[s] = true
+func (c *baseCall) runStep(ctx context.Context, s *stepFunction, name string, index uint64, fn func(context.Context)) {
+	s.handler, s.call, s.ctx = c.handler, c, ctx
+	c.handler.running[s] = true
 	s.began = time.Now()
 	defer func() {
 		s.tookMs = uint64(time.Since(s.began).Milliseconds())
 		s.returned = true
-		if s.calls > 0 {
-			c.inFlight++ // the inner calls no longer stand in for this one
+		if s.nesting != nil {
+			s.nesting.noteReturn()
 		}
-		delete(c.running, s)
+		delete(c.handler.running, s)
 	}()
-	c.run.journal.unlocked(func() {
-		c.run.reclaimSlot() // another branch may have lent it since prepareStart
+	c.attempt.journal.unlocked(func() {
+		c.attempt.reclaimSlot() // another branch may have lent it meanwhile
 		if c.observed != nil {
-			ctx = c.observed.begin(ctx, c.run)
+			ctx = c.observed.begin(ctx, c.attempt)
 		}
-		c.run.reportToChaos(probe.StepBegan, name, int(index))
-		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
+		c.attempt.reportToChaos(probe.StepBegan, name, int(index))
+		defer c.attempt.reportToChaos(probe.StepReturned, name, int(index))
 		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{step: s, path: s.path})) })
 	})
 }
 
 // watchTimeout warns if a step's function outlasts its timeout, until stop is called. The step cannot be
 // retried meanwhile, because the two runs would overlap.
-func (c *call) watchTimeout(s *stepRun, timeout time.Duration) (stop func() bool) {
-	r := c.run
+func (c *baseCall) watchTimeout(s *stepFunction, timeout time.Duration) (stop func() bool) {
+	r := c.attempt
 	// A longer timeout would overflow.
 	return time.AfterFunc(min(timeout, longestDelay)+r.worker.stopTimeout, func() {
 		r.journal.mu.Lock()
@@ -141,4 +150,41 @@ func (c *call) watchTimeout(s *stepRun, timeout time.Duration) (stop func() bool
 				"make its function respect its context, and give the job a work.AttemptTimeout", s.path))
 		}
 	}).Stop
+}
+
+// resultEntry encodes what a step's function has returned. An error ends the attempt.
+func (c *baseCall) resultEntry(s *stepFunction, value any, o stepOptions) (*journal.Entry, error) {
+	if s.transactional {
+		committed := value.(*jobs.StepResult)
+		return &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: committed.Value, Hints: committed.Hints}, nil
+	}
+	text, err := c.encodeResult(s, value, o.result)
+	if err != nil {
+		return nil, c.end(c.attempt.unstorableResult(s.path.String(), err))
+	}
+	return &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text}, nil
+}
+
+// failureEntry returns the retry or the final failure for the error of a step's function.
+func (c *baseCall) failureEntry(s *stepFunction, err error, timedOut bool, o stepOptions) *journal.Entry {
+	failure := failureOf(err)
+	timedOut = timedOut && !failure.Permanent(c.handler.replay.Journal)
+	if timedOut {
+		failure.Code, failure.Message = FailureStepTimeout, journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))
+	}
+	if s.meter.Once {
+		jobs.OnlyRun(&o.RetryPolicy, failure)
+	}
+	if s.meter.Once && timedOut {
+		failure.Code = registry.FailureOutcomeUnknown
+	}
+	c.attempt.worker.addTraceback(failure, err, o.function)
+	return o.AfterFailure(c.handler.replay.Journal, s.path, failure)
+}
+
+func (c *baseCall) logRetry(entry *journal.Entry) {
+	if entry.Kind == journal.KindRetry && entry.Error != nil {
+		c.attempt.logAfterUnlock(slog.LevelWarn, "step failed; will retry", "step", entry.Path.String(), "attempts", entry.Attempts,
+			"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
+	}
 }

@@ -27,20 +27,20 @@ const (
 )
 
 // rowOf identifies the row of the SQL step at path.
-func (r *Run) rowOf(path journal.Path) registry.StoredStep {
+func (r *attempt) rowOf(path journal.Path) registry.StoredStep {
 	id, epoch := rules.KeyScope(&r.process)
 	path += r.journal.entries.KeySuffix(&r.process, path)
 	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: r.ID(), Path: string(path)}
 }
 
 // fingerprint identifies the job's input, and the signals and answers that it has taken.
-func (r *Run) fingerprint() string {
+func (r *attempt) fingerprint() string {
 	return strconv.FormatUint(journal.Fingerprint("", journal.Input(r.process.Input))^r.journal.entries.Fingerprint(), 10)
 }
 
 // checkHistory returns an error that must end the attempt if a result may belong to a message that a restore has
 // lost. Within one cluster it cannot: there, a fingerprint differs only by what other branches have taken since.
-func (r *Run) checkHistory(ctx context.Context, row registry.StoredStep, fingerprint string, result *jobs.StepResult) error {
+func (r *attempt) checkHistory(ctx context.Context, row registry.StoredStep, fingerprint string, result *jobs.StepResult) error {
 	if result == nil || result.ClusterID == "" || result.Fingerprint == fingerprint {
 		return nil
 	}
@@ -69,9 +69,9 @@ func checkLostRun(ctx context.Context, database jobs.StepDatabase, row registry.
 }
 
 // inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.
-func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), o stepOptions) func(context.Context) (any, error) {
+func (c *baseCall) inTransaction(s *stepFunction, fn func(context.Context) (any, error), o stepOptions) func(context.Context) (any, error) {
 	patience := firstConfirmPatience
-	row, fingerprint := c.run.rowOf(s.path), c.run.fingerprint()
+	row, fingerprint := c.attempt.rowOf(s.path), c.attempt.fingerprint()
 	body := func(ctx context.Context) (*jobs.StepResult, error) {
 		limited, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
@@ -103,7 +103,7 @@ func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), 
 		if _, endsAttempt := err.(*jobs.Failure); endsAttempt {
 			return nil, c.endFromStep(s, handlerError(err))
 		}
-		if err := c.run.checkHistory(ctx, row, fingerprint, result); err != nil {
+		if err := c.attempt.checkHistory(ctx, row, fingerprint, result); err != nil {
 			return nil, c.endFromStep(s, err)
 		}
 		return result, err
@@ -115,9 +115,9 @@ func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), 
 var errUnconfirmed = errors.New("the cluster has not confirmed the lease in time")
 
 // endFromStep is end for the wrapper of a step's function, which does not hold the journal's lock.
-func (c *call) endFromStep(s *stepRun, reason error) error {
-	c.run.journal.mu.Lock()
-	defer c.run.journal.mu.Unlock()
+func (c *baseCall) endFromStep(s *stepFunction, reason error) error {
+	c.attempt.journal.mu.Lock()
+	defer c.attempt.journal.mu.Unlock()
 	s.stopped = true
 	return c.end(reason)
 }
@@ -127,8 +127,8 @@ func (c *call) endFromStep(s *stepRun, reason error) error {
 // A successor is granted its lease before it asks for the row's lock. So if the caller has that lock,
 // either the successor waits for its transaction, or this check fails. The row alone cannot hold off a
 // stale worker, because the relay deletes it.
-func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, uint64, error) {
-	r := c.run
+func (c *baseCall) confirmLease(ctx context.Context, s *stepFunction) (string, uint64, error) {
+	r := c.attempt
 	status, clusterID, err := r.checkFence(ctx)
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
 		<-ctx.Done() // gRPC may notice the deadline first
@@ -150,28 +150,28 @@ func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, uint64, er
 }
 
 // encodeForCommit returns an error if the transaction must not commit.
-func (c *call) encodeForCommit(s *stepRun, value any, o stepOptions) (registry.JSON, error) {
-	c.run.journal.mu.Lock()
-	defer c.run.journal.mu.Unlock()
+func (c *baseCall) encodeForCommit(s *stepFunction, value any, o stepOptions) (registry.JSON, error) {
+	c.attempt.journal.mu.Lock()
+	defer c.attempt.journal.mu.Unlock()
 	if s.stopped { // the function has ignored the error of an inner call
 		return nil, c.stopError()
 	}
 	text, err := c.encodeResult(s, value, o.result)
 	if err == nil {
-		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.replay.LastFailure(), Cleanup: c.cleanup}
+		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.handler.replay.LastFailure(), Cleanup: c.cleanup}
 		entry.Settlement = s.meter.settlement()
 		err = jobs.CheckSQLResult(entry)
 	}
 	if err != nil {
 		s.stopped = true
-		return nil, c.end(c.run.unstorableResult(s.path.String(), err))
+		return nil, c.end(c.attempt.unstorableResult(s.path.String(), err))
 	}
 	return text, nil
 }
 
 // preferCommitted returns the entry to record in place of a failure or interruption: the result of a SQL
 // step, if any run of it has committed, and otherwise the entry itself. An error ends the attempt.
-func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
+func (c *baseCall) preferCommitted(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
 	if o.Database == nil {
 		return entry, nil
 	}
@@ -179,8 +179,7 @@ func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o step
 	if result == nil {
 		return entry, err
 	}
-	c.cleanup = c.cleanup && c.wasLive // a call that could not start anything is no cleanup
-	c.replay.Settle(entry.Path)
+	c.handler.replay.Settle(entry.Path)
 	committed := &journal.Entry{Kind: journal.KindResult, Path: entry.Path, Value: result.Value, Hints: result.Hints}
 	committed.After, committed.TookMs, committed.Settlement = entry.After, entry.TookMs, entry.Settlement
 	committed.Once = o.permit.Once
@@ -188,12 +187,12 @@ func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o step
 }
 
 // findResult returns the result of a SQL step or nil, even if ctx is done. An error ends the attempt.
-func (c *call) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (result *jobs.StepResult, err error) {
-	row, fingerprint := c.run.rowOf(path), c.run.fingerprint()
-	c.run.journal.unlocked(func() {
-		result, err = c.run.retryFind(ctx, database, row)
+func (c *baseCall) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (result *jobs.StepResult, err error) {
+	row, fingerprint := c.attempt.rowOf(path), c.attempt.fingerprint()
+	c.attempt.journal.unlocked(func() {
+		result, err = c.attempt.retryFind(ctx, database, row)
 		if err == nil {
-			err = c.run.checkHistory(ctx, row, fingerprint, result)
+			err = c.attempt.checkHistory(ctx, row, fingerprint, result)
 		}
 	})
 	if err != nil {
@@ -202,7 +201,7 @@ func (c *call) findResult(ctx context.Context, database jobs.StepDatabase, path 
 	return result, nil
 }
 
-func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep) (*jobs.StepResult, error) {
+func (r *attempt) retryFind(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep) (*jobs.StepResult, error) {
 	ctx, began := r.whileLeased(ctx), time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		try, cancel := context.WithTimeout(ctx, findTimeout)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -12,27 +13,42 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// streamWriter writes the text of a step's function.
 type streamWriter struct {
-	ctx  context.Context
-	run  *Run
-	step *stepRun
+	step *stepFunction
 	name string
-	err  error
 	// lenient allows a write from inside an inner step.
 	lenient bool
 	// partial is the start of a character that the last write has split. The journal's lock guards it.
 	partial []byte
 }
 
+// failedWriter is what [Stream] returns for invalid arguments.
+type failedWriter struct{ err error }
+
+func (w failedWriter) Write([]byte) (int, error) { return 0, w.err }
+
+// stepOf returns the step of this attempt whose function has received ctx, or nil.
+func (r *attempt) stepOf(ctx context.Context) *stepFunction {
+	if s := scopeOf(ctx).step; s != nil && s.depth > 0 && s.handler.attempt == r {
+		return s
+	}
+	return nil
+}
+
+// logHandler returns the handler for the job's lines in the worker's log.
+func (r *attempt) logHandler() slog.Handler { return r.worker.logger.With("job", r.ID()).Handler() }
+
 // maxTextBytes leaves room for invalid bytes, whose replacement is three times as long.
 const maxTextBytes = registry.MaxStreamWriteBytes / 8
 
-func (w *streamWriter) Write(p []byte) (n int, err error) {
-	if w.err != nil {
-		return 0, w.err
-	}
+func (w *streamWriter) Write(p []byte) (int, error) { return w.writeInParts(p, w.write) }
+
+// writeInParts blocks while much text is unsent.
+func (w *streamWriter) writeInParts(p []byte, write func([]byte) error) (n int, err error) {
+	a := w.step.handler.attempt
 	for part := range slices.Chunk(p, maxTextBytes) {
-		if err := cmp.Or(w.write(part), w.run.awaitOutbox()); err != nil && !w.run.runsOn() {
+		if err := cmp.Or(write(part), a.awaitOutbox()); err != nil && !a.engine.runsOn() {
 			return n, err
 		}
 		n += len(part)
@@ -41,32 +57,38 @@ func (w *streamWriter) Write(p []byte) (n int, err error) {
 }
 
 func (w *streamWriter) write(data []byte) error {
-	j, s := &w.run.journal, w.step
-	if err := w.loadJournal(); err != nil {
+	s, a := w.step, w.step.handler.attempt
+	a.journal.mu.Lock()
+	defer a.journal.mu.Unlock()
+	text, err := w.accept(data)
+	if text == "" {
 		return err
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	p := s.pass
+	first := !slices.Contains(s.streams, w.name)
+	if first {
+		s.streams = append(s.streams, w.name)
+	}
+	a.queueText(registry.StreamText{Stream: w.name, Source: s.source, Text: text, First: first})
+	return nil
+}
+
+// accept returns the characters that data completes, if the function may write. It expects the journal's lock.
+func (w *streamWriter) accept(data []byte) (string, error) {
+	s, p := w.step, w.step.handler
 	misuse := rules.ValidateStreamName(w.name)
 	if !w.lenient && len(p.running) > s.depth && inspectStack().steps > s.depth {
 		misuse = fmt.Errorf("stream %q is written inside a step with a writer from an outer context: call work.Stream with the context that the step's function received", w.name)
 	}
 	switch {
 	case s.returned || p.returned:
-		return errReturned
+		return "", errReturned
 	case misuse != nil:
-		return p.failSteps(Fail(FailureInvalidStep, misuse))
-	case s.parent == nil && p.stop != nil: // the next replay gets here again
-		return p.stop
+		return "", p.failSteps(Fail(FailureInvalidStep, misuse))
 	}
 	data = append(w.partial, data...)
 	whole := completeRunes(data)
 	w.partial = slices.Clone(data[whole:])
-	if whole > 0 {
-		p.emit(s, scopeOf(w.ctx).path, w.name, strings.ToValidUTF8(string(data[:whole]), "\uFFFD"))
-	}
-	return nil
+	return strings.ToValidUTF8(string(data[:whole]), "\uFFFD"), nil
 }
 
 // completeRunes returns the length of data without an incomplete character at its end.

@@ -15,9 +15,9 @@ import (
 // This file decides what the findings of package valuecheck mean for a job: a warning or a failure.
 
 // encodeResult returns an error if a result must not be stored, and warns if it loses something.
-func (c *call) encodeResult(s *stepRun, value any, declared reflect.Type) (text registry.JSON, err error) {
+func (c *baseCall) encodeResult(s *stepFunction, value any, declared reflect.Type) (text registry.JSON, err error) {
 	var altered *valuecheck.Alteration
-	c.run.journal.unlocked(func() {
+	c.attempt.journal.unlocked(func() {
 		if text, err = journal.Marshal(value); err == nil {
 			altered = valuecheck.AlterationOf("result", value, declared, text)
 		}
@@ -28,31 +28,31 @@ func (c *call) encodeResult(s *stepRun, value any, declared reflect.Type) (text 
 	if !s.transactional {
 		altered.Wrong = false // 0.3.0 has accepted such a result, but had no SQL steps
 	}
-	if err := c.tolerate(fmt.Sprintf("the result of step %q", s.path), altered); err != nil {
+	if err := c.handler.tolerate(fmt.Sprintf("the result of step %q", s.path), altered); err != nil {
 		return nil, err
 	}
 	return text, nil
 }
 
 // tolerate warns of an alteration, if there is one, or returns an error if that is not enough.
-func (p *pass) tolerate(subject string, altered *valuecheck.Alteration) error {
+func (p *handlerRun) tolerate(subject string, altered *valuecheck.Alteration) error {
 	switch {
 	case altered == nil:
 		return nil
-	case altered.Wrong || rules.Strict(&p.run.process) && !altered.Doubtful:
+	case altered.Wrong || rules.Strict(&p.attempt.process) && !altered.Doubtful:
 		return errors.New(altered.What)
 	}
-	p.run.warn(rules.WarningValueChanged, fmt.Sprintf("%s changes when it is stored: %s", subject, altered.What))
+	p.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("%s changes when it is stored: %s", subject, altered.What))
 	return nil
 }
 
 // decodeInput keeps the numbers in interface values exact if the handler has a version. Other handlers
 // may expect the float64 that 0.3.0 gave them.
-func decodeInput[In any](r *Run, text registry.JSON) (in In, err error) {
+func decodeInput[In any](r *attempt, text registry.JSON) (in In, err error) {
 	t := reflect.TypeFor[In]()
 	generated := valuecheck.GeneratedIn(t, text) // first, because an UnmarshalJSON may change text
 	var rounded string
-	if valuecheck.TraitsOf(t).HoldsInterface && (r.worker.versions[r.Kind()] > 0 || r.inWorkflow()) {
+	if valuecheck.TraitsOf(t).HoldsInterface && r.engine.declaresVersion() {
 		err = valuecheck.DecodeExactly(text, &in)
 	} else {
 		rounded = valuecheck.RoundingIn(t, text)
@@ -76,14 +76,13 @@ func decodeInput[In any](r *Run, text registry.JSON) (in In, err error) {
 }
 
 // checkGenerated ends the attempt of a strict job if a replay would decode text to another value.
-func checkGenerated[T any](c *call, subject string, text registry.JSON) error {
-	t := reflect.TypeFor[T]()
+func (c *baseCall) checkGenerated(t reflect.Type, subject string, text registry.JSON) error {
 	if !valuecheck.TraitsOf(t).EncodesItself {
 		return nil
 	}
 	var generated *valuecheck.Change
-	c.run.journal.unlocked(func() { generated = valuecheck.GeneratedIn(t, text) })
-	if err := c.run.tolerateGenerated(subject, generated); err != nil {
+	c.attempt.journal.unlocked(func() { generated = valuecheck.GeneratedIn(t, text) })
+	if err := c.attempt.tolerateGenerated(subject, generated); err != nil {
 		return c.end(err)
 	}
 	return nil
@@ -91,7 +90,7 @@ func checkGenerated[T any](c *call, subject string, text registry.JSON) error {
 
 // tolerateGenerated warns of a generated part, if there is one, or returns an error if that is not
 // enough. It expects the journal's lock.
-func (r *Run) tolerateGenerated(subject string, generated *valuecheck.Change) error {
+func (r *attempt) tolerateGenerated(subject string, generated *valuecheck.Change) error {
 	if generated == nil {
 		return nil
 	}
@@ -108,7 +107,7 @@ func (r *Run) tolerateGenerated(subject string, generated *valuecheck.Change) er
 
 // checkedSuccess returns the output for a handler's result, which is a failure if a strict job would
 // lose data.
-func (p *pass) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
+func (p *handlerRun) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
 	output := success(value)
 	if output.Kind != registry.OutputSuccess {
 		return output, nil
@@ -120,9 +119,9 @@ func (p *pass) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
 	if altered == nil {
 		return output, nil
 	}
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
-	if err := p.run.readJournal(p.run.lease.Context(), 1); err != nil { // a warning is an entry of the journal
+	p.attempt.journal.mu.Lock()
+	defer p.attempt.journal.mu.Unlock()
+	if err := p.attempt.readJournal(p.attempt.lease.Context(), 1); err != nil { // a warning is an entry of the journal
 		return registry.ProcessAwaitOutput{}, err
 	}
 	if err := p.tolerate("the handler's result", altered); err != nil {
@@ -133,24 +132,24 @@ func (p *pass) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
 
 // checkRenaming handles a renaming in a step's result. The step's own type has written that, so the type
 // must have changed.
-func (c *call) checkRenaming(step string, renamed *valuecheck.Renaming) error {
+func (c *baseCall) checkRenaming(step string, renamed *valuecheck.Renaming) error {
 	if renamed == nil {
 		return nil
 	}
 	message := renamed.Describe(fmt.Sprintf("the recorded result of step %q", step)) +
 		": keep the old JSON name, or declare both fields until these jobs have finished"
-	if rules.Strict(&c.run.process) {
+	if rules.Strict(&c.attempt.process) {
 		return c.end(Code(FailureStepChanged, errors.New(message)))
 	}
-	c.run.reportRenaming(message)
-	c.run.warn(rules.WarningValueChanged, message)
+	c.attempt.reportRenaming(message)
+	c.attempt.warn(rules.WarningValueChanged, message)
 	return nil
 }
 
 // suspectRenaming looks for a renaming in a value that other code has written. That code may always have
 // sent other fields, so only a deploy check and a replay test report it. It expects the journal's lock.
-func (r *Run) suspectRenaming(subject string, t reflect.Type, text registry.JSON) {
-	if r.worker.checking == nil && r.worker.dryRun == nil {
+func (r *attempt) suspectRenaming(subject string, t reflect.Type, text registry.JSON) {
+	if !r.onlyReplays {
 		return
 	}
 	if renamed := valuecheck.RenamingIn(t, text, valuecheck.Field.IsRequired); renamed != nil {
@@ -158,7 +157,7 @@ func (r *Run) suspectRenaming(subject string, t reflect.Type, text registry.JSON
 	}
 }
 
-func (r *Run) reportRenaming(message string) {
+func (r *attempt) reportRenaming(message string) {
 	if check := r.worker.checking; check != nil {
 		check.observed.Renamed = message
 	} else if r.worker.dryRun != nil && rules.Strict(&r.process) { // a replay test that passed in 0.3.0 must still pass

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
@@ -37,29 +36,7 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
 	}
 	altered := valuecheck.AlterationOfInput(input) // which runs the handler's code, and so must not hold the lock
-	if run.inWorkflow() {
-		return workflowContinueAsNew(ctx, run, text, altered)
-	}
-	ctx = unwatched(ctx)
-	c := run.enter(ctx, namedCall)
-	defer c.leave()
-	if c.step.parent != nil && c.misuse == nil {
-		return c.end(cannotContinue("the call is inside step %q: make it in the handler", c.step.source))
-	}
-	if err := c.load(ctx); err != nil {
-		return err
-	}
-	if c.item != nil {
-		return c.end(cannotContinue("the call is inside an item of a Map: make it after the Map has returned"))
-	}
-	if c.cleanup && ctx.Err() == nil { // only a cleanup has a live context after the cancellation
-		return cannotContinue("the job is canceled: leave the call out of its cleanup")
-	}
-	if err := c.tolerate("the next input", altered); err != nil {
-		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
-	}
-	c.askedToContinue = true
-	return &continuation{pass: c.pass, input: text, receipt: c.replay.LastReceipt()}
+	return run.attempt.engine.continueAsNew(ctx, text, altered)
 }
 
 // ShouldContinueAsNew reports whether the job's journal has 1,000 finished steps and waits, or 2 MiB of
@@ -67,22 +44,8 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 // are those of [Do]. It is safe to add to a plain handler whose jobs are running, but a workflow needs a
 // new version for that.
 func ShouldContinueAsNew(ctx context.Context, run *Run, name string) (bool, error) {
-	if run.inWorkflow() {
-		return Do(ctx, run, name, run.workflow.journalIsLong)
-	}
 	if err := present(ctx, "run", run); err != nil {
 		return false, err
 	}
-	ctx = unwatched(ctx)
-	c := run.enter(ctx, namedCall)
-	defer c.leave()
-	if err := c.load(ctx); err != nil {
-		return false, err
-	}
-	path, caughtUp := c.scope.Child(name), c.replay.CaughtUp()
-	if !caughtUp && !c.replay.Has(path) && !rules.Strict(&run.process) {
-		return false, nil // a deploy has added the call to turns that are over
-	}
-	long := caughtUp && !c.replay.Has(path) && c.replay.Long()
-	return namedStep(ctx, c, c.step.path, path, func(context.Context) (bool, error) { return long, nil }, nil)
+	return run.attempt.engine.shouldContinueAsNew(ctx, name)
 }

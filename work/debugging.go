@@ -43,14 +43,13 @@ const logStream = "log"
 //
 // In a workflow, it holds no lines, and drops those of code that is being replayed.
 func Logger(ctx context.Context, run *Run) *slog.Logger {
-	if run.isWorkflowCode(ctx) {
-		return run.workflow.logger()
-	}
-	w := Stream(ctx, run, logStream).(*streamWriter)
-	if w.err != nil {
+	if present(ctx, "run", run) != nil {
 		return slog.Default()
 	}
-	w.lenient = true
-	quiet := quietHandler{run.worker.logger.With("job", run.ID()).Handler(), w}
-	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(w, nil), quiet))
+	step := run.attempt.stepOf(ctx)
+	if step == nil {
+		return run.attempt.engine.logger(ctx)
+	}
+	stream := &streamWriter{step: step, name: logStream, lenient: true}
+	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(stream, nil), run.attempt.logHandler()))
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -35,9 +36,20 @@ func Step[T any](ctx context.Context, run *Run, name string, fn func(ctx context
 		return none, err
 	}
 	ctx = unwatched(ctx)
-	c := run.enter(ctx, deprecatedCall)
+	c, err := enterDeprecated(ctx, run, deprecatedCall)
+	if err != nil {
+		return none, err
+	}
 	defer c.leave()
 	return countedStep(ctx, c, name, fn)
+}
+
+// enterDeprecated begins a call that workflows do not have. Without an error, the caller must defer leave.
+func enterDeprecated(ctx context.Context, run *Run, named bool) (*call, error) {
+	if err := run.attempt.engine.admitPlainCall(ctx); err != nil {
+		return nil, err
+	}
+	return run.attempt.engine.(*plainRun).enter(ctx, named), nil
 }
 
 // loadDeprecated starts a deprecated call. These return no recorded outcomes once the pass has stopped.
@@ -47,7 +59,7 @@ func (c *call) loadDeprecated(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	if c.pass.named && c.replay != nil { // a name that is used again needs a count to identify the call
+	if c.pass.hasNamedCalls && c.replay != nil { // a name that is used again needs a count to identify the call
 		name = fmt.Sprint(name, "#", c.replay.Consumed(name))
 	}
 	return c.mayProceed(name)
@@ -67,7 +79,7 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	}
 	// If Do has made this call before a rollback, the calls after it wait for its events in the trace.
 	path := journal.Path("").Child(name)
-	traced := c.step.parent == nil && next.Index == 0 && c.run.journal.trace.HasCalls("") && c.orderOf(c.step).Knows(path)
+	traced := c.step.parent == nil && next.Index == 0 && c.run.trace.HasCalls("") && c.orderOf(c.step).Knows(path)
 	if traced {
 		if err := c.announce(ctx, path); err != nil {
 			return value, err
@@ -77,7 +89,7 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	case next.StandIn != nil:
 		return value, &standIn{name, next.StandIn.Chain}
 	case next.Result != nil:
-		if value, err = decodeResult[T](c, next.Result); err != nil {
+		if value, err = typed[T](c.decodeResult(reflect.TypeFor[T](), next.Result)); err != nil {
 			return value, err
 		}
 		if traced {
@@ -128,7 +140,7 @@ func (c *call) observeCounted(ctx context.Context, name string, next journal.Cou
 }
 
 func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) error {
-	s := &stepRun{frame: c.replay.EnterCounted(c.step.frame, name, next), path: next.Scope, counted: true, source: journal.CountedSource(name, next.Index+1)}
+	s := c.newStepRun(c.replay.EnterCounted(c.step.frame, name, next), stepFunction{path: next.Scope, counted: true, source: journal.CountedSource(name, next.Index+1)})
 	after := c.replay.LastFailure()
 	var text registry.JSON
 	var chain []journal.Link
@@ -140,7 +152,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		}
 	}()
 	var err error
-	c.runStep(ctx, s, name, next.Index, func(ctx context.Context) {
+	c.runStep(ctx, &s.stepFunction, name, next.Index, func(ctx context.Context) {
 		var value any
 		if value, err = fn(ctx); err != nil {
 			chain = chainOf(err)
@@ -156,7 +168,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		return err
 	case diverging != "":
 		return c.end(divergence{diverging})
-	case s.stopped && (c.pass.named || c.stop != ErrWaiting):
+	case s.stopped && (c.pass.hasNamedCalls || c.stop != ErrWaiting):
 		return c.stopError()
 	}
 	if err := c.recordInterruptions(ctx, s, proceeding); err != nil {

@@ -32,7 +32,10 @@ func Version(ctx context.Context, run *Run, name string, latest int) (int, error
 	if err := present(ctx, "run", run); err != nil {
 		return 0, err
 	}
-	c := run.enter(ctx, namedCall)
+	c, err := enterDeprecated(ctx, run, namedCall)
+	if err != nil {
+		return 0, err
+	}
 	defer c.leave()
 	if latest < 0 || latest > math.MaxInt32 {
 		return 0, c.end(Fail(FailureInvalidStep, fmt.Errorf("the latest version of %q is %d, and must be from 0 to %d", name, latest, math.MaxInt32)))
@@ -67,7 +70,7 @@ func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint
 	}
 	// After a plain continue this is no first run: the previous generation may have stopped anywhere.
 	job := &c.run.process
-	first := (c.run.attempt == 1 || c.run.startedHere()) && journal.BeginsEpoch(job)
+	first := (c.run.number == 1 || c.run.startedHere()) && journal.BeginsEpoch(job)
 	value := fmt.Sprint(c.replay.Version(latest, first || c.beyond))
 	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
 	c.pin() // a later attempt may get 0

@@ -29,21 +29,24 @@ func WaitFor[T any](ctx context.Context, run *Run, name string) (T, error) {
 		return none, Fail(FailureCannotWait, err) // no signal can have this name
 	}
 	ctx = unwatched(ctx)
-	c := run.enter(ctx, deprecatedCall)
+	c, err := enterDeprecated(ctx, run, deprecatedCall)
+	if err != nil {
+		return none, err
+	}
 	defer c.leave()
 	if err := c.loadDeprecated(ctx, name); err != nil {
 		return none, err
 	}
-	p, value, err := awaitSignal[T](ctx, c, func(c *call) progress { return progressOf(jobs.CheckSignal(c.replay, "", name)) })
+	p, value, err := c.awaitSignal(ctx, reflect.TypeFor[T](), func(c *call) progress { return progressOf(jobs.CheckSignal(c.replay, "", name)) })
 	if err == nil && p.Offer.Submitted {
 		return none, c.end(Fail(FailureInvalidStep, fmt.Errorf("signal %q is from work.SignalOrSubmit, which needs a record of its receipt: use work.OnSignal", name)))
 	}
 	if err == nil {
 		c.replay.Consume(c.step.frame, name, p.Offer.Ordinal)
 		c.passedWait(p.ReadyMs)
-		err = checkGenerated[T](c, fmt.Sprintf("signal %q", name), p.Offer.Value)
+		err = c.checkGenerated(reflect.TypeFor[T](), fmt.Sprintf("signal %q", name), p.Offer.Value)
 	}
-	return value, err
+	return typed[T](value, err)
 }
 
 // Sleep suspends the job for a time. When the handler is replayed after that, it returns nil. To start
@@ -56,15 +59,18 @@ func Sleep(ctx context.Context, run *Run, d time.Duration) error {
 		return err
 	}
 	ctx = unwatched(ctx)
-	c := run.enter(ctx, deprecatedCall)
+	c, err := enterDeprecated(ctx, run, deprecatedCall)
+	if err != nil {
+		return err
+	}
 	defer c.leave()
 	until, err := countedStep(ctx, c, journal.SleepStep, func(ctx context.Context) (int64, error) {
-		now, err := clusterClock(ctx, run.registry)
+		now, err := clusterClock(ctx, c.run.worker.registry)
 		return now.Add(d).UnixMilli(), err
 	})
 	untilMs := uint64(max(0, until))
 	if err == nil {
-		_, err = c.awaitReady(ctx, func(*call) progress { return progressOf(jobs.CheckTimer("", untilMs, run.journal.nowMs())) })
+		_, err = c.awaitReady(ctx, func(*call) progress { return progressOf(jobs.CheckTimer("", untilMs, c.run.journal.nowMs())) })
 	}
 	if err == nil {
 		c.passedWait(untilMs)
@@ -84,11 +90,14 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if name == "" {
 		return none, Fail(FailureCannotWait, invalid("name", "name is empty: give the question a name"))
 	}
-	if err := run.checkSuspendable(); err != nil {
+	if err := run.attempt.checkSuspendable(); err != nil {
 		return none, err
 	}
 	ctx = unwatched(ctx)
-	c := run.enter(ctx, deprecatedCall)
+	c, err := enterDeprecated(ctx, run, deprecatedCall)
+	if err != nil {
+		return none, err
+	}
 	defer c.leave()
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
 		next = round{path: journal.Path("").Child(name), n: previous.n + 1}
@@ -96,11 +105,11 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 			return next, err
 		}
 		next.untilMs, err = countedStep(ctx, c, fmt.Sprint(rules.AskedStep, next.number), func(ctx context.Context) (int64, error) {
-			now, err := clusterClock(ctx, run.registry)
+			now, err := clusterClock(ctx, c.run.worker.registry)
 			if err != nil {
 				return 0, err
 			}
-			return next.send(ctx, run, previous, now, within, send)
+			return next.send(ctx, c.attempt, previous, now, within, send)
 		})
 		return next, err
 	}
@@ -108,11 +117,11 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if err != nil {
 		return none, err
 	}
-	outcome, answer, err := awaitAnswer[T](ctx, c, first, answerCheck{typ: reflect.TypeFor[T](), lenient: true}, open)
+	outcome, answer, err := c.awaitAnswer(ctx, first, answerCheck{typ: reflect.TypeFor[T](), lenient: true}, open)
 	if err == nil && outcome.Failure() {
 		err = ErrNoAnswer
 	}
-	return answer, err
+	return typed[T](answer, err)
 }
 
 // passedWait notes that the handler got past a deprecated wait whose condition was met at a time.

@@ -120,7 +120,7 @@ func TestDrain_AbandonsAHandlerThatDoesNotStop(t *testing.T) {
 	if got := w.Drained(); !slices.Equal(got.Running, []string{"p"}) {
 		t.Errorf("drained: %+v", got)
 	}
-	if lease := b.lease("p"); lease == nil || lease.LeaseToken != run.granted.LeaseToken {
+	if lease := b.lease("p"); lease == nil || lease.LeaseToken != run.attempt.granted.LeaseToken {
 		t.Errorf("its lease is %+v", lease)
 	}
 	if err := run.Lease().Err(); !errors.Is(err, client.ErrLeaseClosed) {
@@ -254,11 +254,11 @@ func TestWorker_DoesNotStartAHandlerWhoseLeaseWasLostBehindAnEarlierOne(t *testi
 	}})
 	returned := make(chan struct{})
 	unwindSlowly := func(error) {
-		w.runningOn.Delete("p")
+		w.plain.runningOn.Delete("p")
 		b.boot.pass(ttl)
 		close(returned)
 	}
-	w.runningOn.Store("p", suspendedHandler{&provisional{unwind: unwindSlowly}, returned})
+	w.plain.runningOn.Store("p", suspendedHandler{&provisional{unwind: unwindSlowly}, returned})
 	b.start(w)
 	first := b.await(1)[0]
 	if first.Attempt == 2 { // the lease is released before its attempt is reported

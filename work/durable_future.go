@@ -1,11 +1,10 @@
 package work
 
 import (
-	"cmp"
 	"context"
+	"reflect"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
@@ -16,21 +15,15 @@ import (
 // and in the steps inside that. In a workflow, it is valid in every branch and in no step, and [Go] returns one too.
 type Future[T any] struct {
 	future
-	// result decodes an outcome that is no failure.
-	result func(ctx context.Context, c *call, outcome *journal.Entry) (T, error)
-	// emptyValue is the value of an empty group.
-	emptyValue T
-	// value takes the place of result in a workflow.
-	value func() (T, error)
 }
 
 // JobID returns the ID of the child that [Spawn] has started, for example to [Cancel] or [Signal] it
 // in a step. It is empty for other futures, and if Spawn has failed.
 func (f *Future[T]) JobID() string {
-	if f == nil || f.child == nil {
+	if f == nil {
 		return ""
 	}
-	return f.child.Child
+	return f.childID
 }
 
 // Await returns the outcome of the wait, and returns the same when it is called again. Only the wait for
@@ -45,61 +38,10 @@ func (f *Future[T]) JobID() string {
 // In a workflow, Await lets the other branches run, and never returns ErrWaiting. If ctx ends first, as by
 // [WithTimeout], the error matches that of ctx, and the future can be awaited again.
 func (f *Future[T]) Await(ctx context.Context) (T, error) {
-	var none T
 	if err := present(ctx, "future", f); err != nil {
-		return none, err
+		return *new(T), err
 	}
-	if f.empty {
-		return f.emptyValue, nil
-	}
-	if f.run == nil {
-		return none, cmp.Or(f.err, present(ctx, "run", f.run))
-	}
-	if f.run.inWorkflow() {
-		w, err := f.run.enterWorkflow(ctx)
-		if err != nil {
-			return none, err
-		}
-		if _, err := w.Select(ctx, f.inWorkflow); err != nil {
-			return none, err
-		}
-		return f.value()
-	}
-	ctx = unwatched(ctx)
-	c := f.run.enter(ctx, namedCall)
-	defer c.leave()
-	if err := c.load(ctx); err != nil {
-		return none, err
-	}
-	if f.interrupted && (f.failedUnrecorded() != nil || f.recorded(c) != nil) {
-		f.waitAgain()
-	}
-	path, replayed := f.path, f.recorded(c) != nil
-	outcome, err := f.outcome(ctx, c)
-	switch {
-	case err == errDryRun:
-		return none, nil
-	case err != nil && err == c.stop:
-		return none, c.end(err) // the enclosing step may not be the one that created the future
-	case err != nil:
-		f.interrupted = f.child != nil && f.err != nil && f.path == path && ctx.Err() != nil
-		return none, err
-	}
-	ready := f.readiness(c, outcome) // before the members of a group count as awaited
-	value, err := f.valueOf(ctx, c, outcome)
-	if err != nil && err == c.stop {
-		return none, err
-	}
-	if !replayed || c.racing != nil {
-		c.ready = ready
-	}
-	if !f.impliedSuccess() {
-		if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {
-			return none, stop
-		}
-	}
-	f.awaited, f.interrupted = true, f.child != nil && f.path == path && outcome.Kind == journal.KindInterrupted
-	return value, err
+	return typed[T](f.await(ctx))
 }
 
 // Timer starts a durable timer that fires after d, on the cluster's clock. Its value is the time at
@@ -109,25 +51,11 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 //		return err
 //	}
 func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[time.Time] {
+	if err := present(ctx, "run", run); err != nil {
+		return failedFuture[time.Time](err)
+	}
 	start := &journal.Entry{Kind: journal.KindTimer, DelayMs: workflow.Milliseconds(d)}
-	if run.inWorkflow() {
-		return workflowWait(ctx, run, name, start, func(c *call, _ *journal.Entry) (time.Time, error) { return c.dueTime(start.Path) })
-	}
-	f := new(Future[time.Time])
-	f.check = func(c *call) progress {
-		return progressOf(jobs.CheckTimer(f.path, c.replay.Start(f.path).DueMs(), c.run.journal.nowMs()))
-	}
-	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		p, err := c.awaitReady(ctx, f.check)
-		return p.Outcome, err
-	}
-	f.result = func(_ context.Context, c *call, _ *journal.Entry) (time.Time, error) {
-		return c.dueTime(f.path)
-	}
-	return f.create(ctx, run, name, journal.KindTimer, func(c *call) error {
-		start.Path = f.path
-		return c.recordStart(ctx, start)
-	})
+	return &Future[time.Time]{run.attempt.engine.timer(ctx, name, start)}
 }
 
 // OnSignal starts a wait for a signal that is sent with [Signal]. When it is awaited, it takes the
@@ -137,23 +65,8 @@ func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[
 // loop can wait for its own "approve". A signal that does not decode into T is skipped, and shown
 // on the job as a warning.
 func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
-	if run.inWorkflow() {
-		return workflowWait(ctx, run, name, &journal.Entry{Kind: journal.KindListen, Signal: name}, decodeDelivered[T])
+	if err := present(ctx, "run", run); err != nil {
+		return failedFuture[T](err)
 	}
-	f := new(Future[T])
-	f.check = func(c *call) progress { return progressOf(jobs.CheckSignal(c.replay, f.path, name)) }
-	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		p, _, err := awaitSignal[T](ctx, c, f.check)
-		if err == nil {
-			c.replay.Reserve(p.Offer)
-		}
-		return p.Outcome, err
-	}
-	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) (T, error) {
-		c.deliver(f.path)
-		return takenValue[T](ctx, c, outcome)
-	}
-	return f.create(ctx, run, name, journal.KindListen, func(c *call) error {
-		return c.recordStart(ctx, &journal.Entry{Kind: journal.KindListen, Path: f.path, Signal: name})
-	})
+	return &Future[T]{run.attempt.engine.onSignal(ctx, name, reflect.TypeFor[T]())}
 }

@@ -1,7 +1,6 @@
 package work
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -38,25 +36,10 @@ import (
 // In a workflow, fn makes no durable calls, and steps run in parallel through [Go] or [Map] instead of goroutines.
 // If ctx is done, the error matches that of ctx, and is no StepError. If the attempt ends, Do does not return.
 func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.Context) (T, error), opts ...StepOption) (T, error) {
-	if run.inWorkflow() {
-		return workflowDo(ctx, run, name, fn, opts)
-	}
-	var none T
 	if err := present(ctx, "run", run); err != nil {
-		return none, err
+		return *new(T), err
 	}
-	ctx = unwatched(ctx)
-	c := run.enter(ctx, namedCall)
-	defer c.leave()
-	if err := cmp.Or(rules.ValidatePresent("fn", fn), rules.ValidateAllPresent("opts", opts)); err != nil {
-		return none, c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", name, err)))
-	}
-	value, err := none, c.load(ctx)
-	if err == nil {
-		value, err = namedStep(ctx, c, c.step.path, c.scope.Child(name), fn, opts)
-	}
-	c.noteDropped(ctx, name, err)
-	return value, err
+	return typed[T](run.attempt.engine.do(ctx, newStepCall(name, fn, opts)))
 }
 
 // StepOption changes how [Do] runs a step.

@@ -11,38 +11,24 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// awaitChild suspends the job until all siblings have finished, if it has to suspend it for id.
-func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []string) (T, error) {
-	var none T
-	if err := rules.ValidateID("id", id); err != nil {
-		return none, Fail(FailureCannotWait, err)
+func (r *plainRun) awaitChild(ctx context.Context, id string, siblings []string) (registry.ProcessAwaitOutput, error) {
+	ctx = unwatched(ctx)
+	c := r.enter(ctx, deprecatedCall)
+	defer c.leave()
+	output, err := countedStep(ctx, c, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
+		return awaitOutput(ctx, r, id, siblings)
+	})
+	if errors.Is(err, registry.ErrLifeEnded) {
+		// The child was continued before its failure was recorded. A second call in this run would
+		// record the first as failed, so a replay has to read the child again.
+		err = c.block(ctx, &wait{Condition: jobs.Condition{JobID: id}, ready: func() bool { return false }})
 	}
-	if err := present(ctx, "run", run); err != nil {
-		return none, err
-	}
-	output, err := func() (registry.ProcessAwaitOutput, error) {
-		ctx = unwatched(ctx)
-		c := run.enter(ctx, deprecatedCall)
-		defer c.leave()
-		output, err := countedStep(ctx, c, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
-			return awaitOutput(ctx, run, id, siblings)
-		})
-		if errors.Is(err, registry.ErrLifeEnded) {
-			// The child was continued before its failure was recorded. A second call in this run would
-			// record the first as failed, so a replay has to read the child again.
-			err = c.block(ctx, &wait{Condition: jobs.Condition{JobID: id}, ready: func() bool { return false }})
-		}
-		return output, err
-	}()
-	if err != nil {
-		return none, err
-	}
-	return resultOf[T](id, output)
+	return output, err
 }
 
 // awaitOutput returns the output of another job, and blocks until it has one.
-func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (none registry.ProcessAwaitOutput, err error) {
-	child, err := getJob(ctx, run.registry, id)
+func awaitOutput(ctx context.Context, run *plainRun, id string, siblings []string) (none registry.ProcessAwaitOutput, err error) {
+	child, err := getJob(ctx, run.worker.registry, id)
 	if err == nil && child.Status.AwaitOutput == nil {
 		err = handlerError(run.checkDeadlock(ctx, &child, siblings))
 	}
@@ -62,7 +48,7 @@ func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (n
 		w := &wait{Condition: jobs.Condition{JobID: id}, siblings: siblings, ready: func() bool { return child.Status.AwaitOutput != nil }}
 		w.poll = func() {
 			var latest registry.ProcessRecord
-			run.journal.unlocked(func() { latest, _ = getJob(ctx, run.registry, id) })
+			run.journal.unlocked(func() { latest, _ = getJob(ctx, run.worker.registry, id) })
 			child = latest
 		}
 		if err := c.awaitEvent(ctx, w); err != nil {
@@ -78,14 +64,14 @@ func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (n
 
 // checkDeadlock returns an error if a job, or one of the siblings that the suspension also waits for,
 // cannot start before this one has finished.
-func (r *Run) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, siblings []string) error {
-	err := jobs.CheckDeadlock(ctx, r.registry, &r.process, child)
+func (r *plainRun) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, siblings []string) error {
+	err := jobs.CheckDeadlock(ctx, r.worker.registry, &r.process, child)
 	if mayHoldKey := r.process.Serial != nil || r.process.Parent != nil; err != nil || siblings == nil || !mayHoldKey {
 		return err
 	}
 	for sibling, err := range r.causedJobs(ctx) {
 		if err == nil && sibling.SerialWait != nil && slices.Contains(siblings, sibling.ID) {
-			err = jobs.CheckDeadlock(ctx, r.registry, &r.process, &sibling)
+			err = jobs.CheckDeadlock(ctx, r.worker.registry, &r.process, &sibling)
 		}
 		if err != nil {
 			return err
@@ -95,9 +81,9 @@ func (r *Run) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, 
 }
 
 // causedJobs yields the jobs that this one has spawned, or submitted with [CausedBy].
-func (r *Run) causedJobs(ctx context.Context) iter.Seq2[registry.ProcessRecord, error] {
+func (r *plainRun) causedJobs(ctx context.Context) iter.Seq2[registry.ProcessRecord, error] {
 	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		page.Size = registry.MaxPageSize
-		return r.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}, page)
+		return r.worker.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}, page)
 	})
 }

@@ -8,7 +8,9 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // continuation is the error with which a handler asks for a new generation.
@@ -21,6 +23,45 @@ type continuation struct {
 
 func (*continuation) Error() string { return ErrContinueAsNew.Error() }
 func (*continuation) Unwrap() error { return ErrContinueAsNew }
+
+func (r *plainRun) continueAsNew(ctx context.Context, text registry.JSON, altered *valuecheck.Alteration) error {
+	ctx = unwatched(ctx)
+	c := r.enter(ctx, namedCall)
+	defer c.leave()
+	if c.step.parent != nil && c.misuse == nil {
+		return c.end(cannotContinue("the call is inside step %q: make it in the handler", c.step.source))
+	}
+	if err := c.load(ctx); err != nil {
+		return err
+	}
+	if c.item != nil {
+		return c.end(cannotContinue("the call is inside an item of a Map: make it after the Map has returned"))
+	}
+	if c.cleanup && ctx.Err() == nil { // only a cleanup has a live context after the cancellation
+		return cannotContinue("the job is canceled: leave the call out of its cleanup")
+	}
+	if err := c.tolerate("the next input", altered); err != nil {
+		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
+	}
+	c.askedToContinue = true
+	return &continuation{pass: c.pass, input: text, receipt: c.replay.LastReceipt()}
+}
+
+func (r *plainRun) shouldContinueAsNew(ctx context.Context, name string) (bool, error) {
+	ctx = unwatched(ctx)
+	c := r.enter(ctx, namedCall)
+	defer c.leave()
+	if err := c.load(ctx); err != nil {
+		return false, err
+	}
+	path, caughtUp := c.scope.Child(name), c.replay.CaughtUp()
+	if !caughtUp && !c.replay.Has(path) && !rules.Strict(&r.process) {
+		return false, nil // a deploy has added the call to turns that are over
+	}
+	long := caughtUp && !c.replay.Has(path) && c.replay.Long()
+	step := newStepCall(name, func(context.Context) (bool, error) { return long, nil }, nil)
+	return typed[bool](c.namedStep(ctx, c.step.path, path, step))
+}
 
 func cannotContinue(format string, args ...any) error {
 	return Fail(FailureInvalidStep, fmt.Errorf("cannot continue as new: "+format, args...))

@@ -14,7 +14,7 @@ import (
 // droppedSteps lists the steps that the return of a function is about to cancel.
 func (p *pass) droppedSteps(of *stepRun) (names []string) {
 	for s := range p.running {
-		if s.parent == of && s.ctx.Err() == nil {
+		if stepRunOf(s).parent == of && s.ctx.Err() == nil {
 			names = append(names, s.source)
 		}
 	}
@@ -26,7 +26,7 @@ func (c *call) noteDropped(ctx context.Context, name string, err error) {
 	if err != errReturned {
 		return
 	}
-	s := scopeOf(ctx).step
+	s := plainScopeOf(ctx).step
 	if s == nil {
 		s = &c.root
 	}

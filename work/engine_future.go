@@ -6,21 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
-// future is the part of a Future that does not depend on its type.
-type future struct {
-	run *Run
-	// inWorkflow is set for the future of a workflow, which uses no other field but child.
-	inWorkflow *workflow.Future
-	path       journal.Path
+// plainFuture is the engine's state of a [Future].
+type plainFuture struct {
+	run  *plainRun
+	path journal.Path
 	// check tells, without I/O, whether resolve would block. resolve waits for the outcome.
 	check   func(c *call) progress
 	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
+	// result decodes an outcome that is no failure.
+	result func(ctx context.Context, c *call, outcome *journal.Entry) (any, error)
 	// verify, if it is set, rejects a replay whose arguments differ from the recorded ones.
 	verify func(c *call, outcome *journal.Entry) error
 	// child is the start of a spawned child. empty marks a group that has nothing to wait for.
@@ -40,17 +40,54 @@ type future struct {
 	awaited, interrupted bool
 }
 
-func (f *Future[T]) base() *future { return &f.future }
+func (r *plainRun) await(ctx context.Context, awaited *future) (any, error) {
+	f := awaited.wait.(*plainFuture)
+	ctx = unwatched(ctx)
+	c := r.enter(ctx, namedCall)
+	defer c.leave()
+	if err := c.load(ctx); err != nil {
+		return nil, err
+	}
+	if f.interrupted && (f.failedUnrecorded() != nil || f.recorded(c) != nil) {
+		f.waitAgain()
+	}
+	path, replayed := f.path, f.recorded(c) != nil
+	outcome, err := f.outcome(ctx, c)
+	switch {
+	case err == errDryRun:
+		return nil, nil
+	case err != nil && err == c.stop:
+		return nil, c.end(err) // the enclosing step may not be the one that created the future
+	case err != nil:
+		f.interrupted = f.child != nil && f.err != nil && f.path == path && ctx.Err() != nil
+		return nil, err
+	}
+	ready := f.readiness(c, outcome) // before the members of a group count as awaited
+	value, err := f.valueOf(ctx, c, outcome)
+	if err != nil && err == c.stop {
+		return nil, err
+	}
+	if !replayed || c.racing != nil {
+		c.ready = ready
+	}
+	if !f.impliedSuccess() {
+		if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {
+			return nil, stop
+		}
+	}
+	f.awaited, f.interrupted = true, f.child != nil && f.path == path && outcome.Kind == journal.KindInterrupted
+	return value, err
+}
 
-func (f *Future[T]) valueOf(ctx context.Context, c *call, outcome *journal.Entry) (T, error) {
+func (f *plainFuture) valueOf(ctx context.Context, c *call, outcome *journal.Entry) (any, error) {
 	if outcome.Failure() {
-		return *new(T), stepErrorOf(outcome)
+		return nil, stepErrorOf(outcome)
 	}
 	return f.result(ctx, c, outcome)
 }
 
 // firstFailure returns the recorded failure that an outcome reports first, or nil.
-func (f *future) firstFailure(c *call, outcome *journal.Entry) *journal.Entry {
+func (f *plainFuture) firstFailure(c *call, outcome *journal.Entry) *journal.Entry {
 	switch {
 	case outcome.Path != f.path && outcome == f.implied: // the step has been delayed already
 		return nil
@@ -63,13 +100,15 @@ func (f *future) firstFailure(c *call, outcome *journal.Entry) *journal.Entry {
 }
 
 // waitAgain gives the wait for a child a new path, because its interruption stays recorded. Spec 9.15.
-func (f *future) waitAgain() { f.path, f.err, f.interrupted = f.path.NextAwait(), nil, false }
+func (f *plainFuture) waitAgain() { f.path, f.err, f.interrupted = f.path.NextAwait(), nil, false }
 
 // recorded returns the future's outcome, or nil.
-func (f *future) recorded(c *call) *journal.Entry { return cmp.Or(c.replay.Outcome(f.path), f.implied) }
+func (f *plainFuture) recorded(c *call) *journal.Entry {
+	return cmp.Or(c.replay.Outcome(f.path), f.implied)
+}
 
 // adopt makes the recorded failure of an inner step the future's outcome. It returns any other error.
-func (f *future) adopt(c *call, err error) error {
+func (f *plainFuture) adopt(c *call, err error) error {
 	if failed, ok := err.(*StepError); ok {
 		if f.implied = c.replay.Outcome(failed.path); f.implied != nil {
 			return nil
@@ -79,14 +118,14 @@ func (f *future) adopt(c *call, err error) error {
 }
 
 // failedUnrecorded returns the error of the future's start, or of an Await that recorded nothing.
-func (f *future) failedUnrecorded() error {
+func (f *plainFuture) failedUnrecorded() error {
 	if f.awaitedIn != nil && f.awaitedIn.returned {
 		f.err, f.interrupted = nil, false // an interruption that was not recorded ends with the run of its step
 	}
 	return f.err
 }
 
-func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+func (f *plainFuture) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
 	if err = f.awaitTurn(ctx, c); err == errWithheld {
 		err = c.interruptionError(ctx, &journal.Entry{Path: f.path})
 	}
@@ -115,7 +154,10 @@ func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, 
 }
 
 // conclude waits for the outcome and records it.
-func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+func (f *plainFuture) conclude(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+	if c.resolving == nil {
+		c.resolving = make(map[journal.Path]bool)
+	}
 	c.resolving[f.path] = true
 	defer func() { delete(c.resolving, f.path); c.notify() }()
 	for err = errChildContinued; err == errChildContinued; {
@@ -147,7 +189,7 @@ func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry,
 var errPending = errors.New("the future is not ready")
 
 // advance records the outcome of a group's member if that is possible without blocking.
-func (f *future) advance(ctx context.Context, c *call) error {
+func (f *plainFuture) advance(ctx context.Context, c *call) error {
 	if c.resolving[f.path] || f.empty || f.err != nil || f.recorded(c) != nil {
 		return nil
 	}
@@ -160,7 +202,7 @@ func (f *future) advance(ctx context.Context, c *call) error {
 }
 
 // progress returns the state of a group's member.
-func (f *future) progress(c *call) progress {
+func (f *plainFuture) progress(c *call) progress {
 	if f.empty || f.err == errDryRun {
 		return progress{done: true}
 	}
@@ -182,7 +224,7 @@ func (f *future) progress(c *call) progress {
 }
 
 // readiness returns since when the future had been ready for its recorded outcome.
-func (f *future) readiness(c *call, outcome *journal.Entry) journal.Readiness {
+func (f *plainFuture) readiness(c *call, outcome *journal.Entry) journal.Readiness {
 	recorded := c.replay.Readiness(outcome)
 	if outcome.Kind != journal.KindJoined || f.child != nil {
 		return recorded
@@ -203,10 +245,7 @@ func ownDeadline(ctx, outer context.Context) bool {
 
 // create claims the future's name, and calls start unless the outcome is recorded, or the start of a timer or
 // signal wait.
-func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind journal.Kind, start func(c *call) error) *Future[T] {
-	if present(ctx, "run", run) != nil {
-		return f // Await reports it
-	}
+func (f *plainFuture) create(ctx context.Context, run *plainRun, name string, kind journal.Kind, start func(c *call) error) future {
 	c := run.enter(ctx, namedCall)
 	defer c.leave()
 	f.run, f.path = run, c.scope.Child(name)
@@ -218,7 +257,7 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 		defer func() { c.noteDropped(ctx, name, f.err) }()
 	}
 	if f.err = c.load(ctx); f.err != nil {
-		return f
+		return f.public()
 	}
 	outcome, err := c.claim(ctx, c.step.path, f.path, kind)
 	started := c.replay.Start(f.path)
@@ -235,7 +274,15 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 	if err == errInterrupted {
 		f.err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
 	}
-	return f
+	return f.public()
+}
+
+func (f *plainFuture) public() future {
+	public := future{engine: f.run, wait: f}
+	if f.child != nil {
+		public.childID = f.child.Child
+	}
+	return public
 }
 
 // recordStart records the start of a wait, or of a question's round.
@@ -254,32 +301,32 @@ func (c *call) recordStart(ctx context.Context, entry *journal.Entry) error {
 }
 
 // takenValue decodes the signal or answer that an outcome refers to.
-func takenValue[T any](_ context.Context, c *call, outcome *journal.Entry) (none T, err error) {
+func (c *call) takenValue(t reflect.Type, outcome *journal.Entry) (any, error) {
 	taken := c.replay.Taken(outcome)
 	if taken == nil {
-		return none, c.missing(outcome.Path, "signal or answer")
+		return nil, c.missing(outcome.Path, "signal or answer")
 	}
-	return decodeReceived[T](c, outcome.Path, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: taken.Sent()})
+	return c.decodeReceived(t, outcome.Path, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: taken.Sent()})
 }
 
 // awaitSignal blocks until the wait is offered a signal that decodes. The caller marks that as taken.
-func awaitSignal[T any](ctx context.Context, c *call, check func(*call) progress) (progress, T, error) {
+func (c *call) awaitSignal(ctx context.Context, t reflect.Type, check func(*call) progress) (progress, any, error) {
 	for {
-		var value, none T
 		p, err := c.awaitReady(ctx, check)
 		if err != nil {
-			return p, none, err
+			return p, nil, err
 		}
-		if err = c.decode(p.Offer.Value, &value); err == nil {
+		value, err := c.decode(t, p.Offer.Value)
+		if err == nil {
 			return p, value, nil
 		}
 		c.replay.Reserve(p.Offer)
-		if err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode signal %q into %T: %w", p.Offer.Name, none, err)); err != nil {
+		if err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode signal %q into %T: %w", p.Offer.Name, reflect.Zero(t).Interface(), err)); err != nil {
 			c.replay.Release(p.Offer)
-			return p, none, err
+			return p, nil, err
 		}
 		if c.probing {
-			return p, none, errPending
+			return p, nil, errPending
 		}
 	}
 }

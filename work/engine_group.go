@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -12,35 +11,19 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) *Future[[]T] {
-	if run := workflowOf(futures); run != nil {
-		return workflowJoin(ctx, run, futures, kind == journal.GroupSettle)
+func (r *plainRun) join(ctx context.Context, kind journal.Group, futures []*future, collect func([]any) any) future {
+	if err := checkMembers(ctx, futures); err != nil {
+		return future{err: err}
 	}
-	f := new(Future[[]T])
-	if len(futures) == 0 {
-		f.empty = true
-		return f
-	}
-	futures = slices.Clone(futures)
-	members := make([]Awaitable, len(futures))
-	for i, member := range futures {
-		members[i] = member
-	}
-	g := f.group(ctx, kind, members)
+	f := &plainFuture{run: r}
+	g := f.group(ctx, kind, futures)
 	g.failFast = kind == journal.GroupAll
-	for _, member := range futures {
-		if member != nil {
-			f.signalWaits = append(f.signalWaits, member.signalWaits...)
-		}
-	}
-	if f.empty {
-		for _, member := range futures {
-			f.emptyValue = append(f.emptyValue, member.emptyValue)
-		}
+	for _, member := range g.members {
+		f.signalWaits = append(f.signalWaits, member.signalWaits...)
 	}
 	f.check = g.checkAll
 	f.resolve = g.resolveAll
-	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) ([]T, error) {
+	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) (any, error) {
 		if len(outcome.Causes) > 0 {
 			if err := c.failures(f.path, outcome.Causes); g.failFast {
 				return nil, err
@@ -49,9 +32,9 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 		if err := c.run.readChildren(ctx, g.joinChildren(c)); err != nil {
 			return nil, c.workerError(err)
 		}
-		values := make([]T, len(futures))
+		values := make([]any, len(futures))
 		var failures []error
-		for i, member := range futures {
+		for i, member := range g.members {
 			var err error
 			member.awaited = true
 			if !member.empty && member.recorded(c) == nil {
@@ -63,7 +46,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 				err = nil
 			case err != nil:
 			case member.empty:
-				values[i] = member.emptyValue
+				values[i] = futures[i].emptyValue
 			case recorded.Failure():
 				failures = append(failures, stepErrorOf(recorded))
 			default:
@@ -75,9 +58,29 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 				failures = append(failures, err)
 			}
 		}
-		return values, errors.Join(failures...)
+		return collect(values), errors.Join(failures...)
 	}
-	return f
+	return f.public()
+}
+
+func (r *plainRun) selectFirst(ctx context.Context, futures []*future) (int, error) {
+	if err := checkMembers(ctx, futures); err != nil {
+		return 0, err
+	}
+	f := &plainFuture{run: r}
+	g := f.group(ctx, journal.GroupSelect, futures)
+	f.check = g.checkAny
+	f.resolve = g.resolveAny
+	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (any, error) {
+		if i := slices.IndexFunc(g.members, func(m *plainFuture) bool { return m.path == outcome.Winner }); i >= 0 {
+			if winner := g.members[i]; !winner.progress(c).failed {
+				c.deliver(winner.signalWaits...) // the handler may only need to know which has won
+			}
+			return i, nil
+		}
+		return nil, c.missing(f.path, "winner")
+	}
+	return typed[int](r.await(ctx, new(f.public()))) // in a dry run, the first wins
 }
 
 // failures returns the step errors of recorded failures.
@@ -95,29 +98,23 @@ func (c *call) failures(group journal.Path, paths []journal.Path) error {
 
 // group is the set of futures that a Join, Settle or Select waits for. Spec 9.10.
 type group struct {
-	members  []*future
+	members  []*plainFuture
 	failFast bool
 }
 
 // group makes f the future of a group.
-func (f *future) group(ctx context.Context, kind journal.Group, futures []Awaitable) *group {
-	g := &group{members: make([]*future, len(futures))}
+func (f *plainFuture) group(ctx context.Context, kind journal.Group, futures []*future) *group {
+	g := &group{members: make([]*plainFuture, len(futures))}
 	paths := make([]journal.Path, len(futures))
 	for i, member := range futures {
-		if f.err = present(ctx, fmt.Sprintf("futures[%d]", i), member); f.err != nil {
-			f.run, f.err = nil, Fail(FailureInvalidStep, f.err)
-			return g
+		wait, _ := member.wait.(*plainFuture)
+		if wait == nil {
+			wait = &plainFuture{empty: member.empty}
 		}
-		g.members[i], paths[i] = member.base(), member.base().path
+		g.members[i], paths[i] = wait, wait.path
 		if kind == journal.GroupSettle {
 			paths[i] = paths[i].Awaited() // it skips the interrupted waits, however many there were
 		}
-		f.run = cmp.Or(f.run, member.base().run)
-	}
-	if f.run == nil {
-		// All are empty groups, or were created without a run.
-		f.empty = !slices.ContainsFunc(g.members, func(m *future) bool { return !m.empty })
-		return g
 	}
 	c := f.run.enter(ctx, namedCall)
 	defer c.leave()
@@ -140,7 +137,7 @@ func (f *future) group(ctx context.Context, kind journal.Group, futures []Awaita
 // skipInterruptedWaits makes the group wait for the children themselves. outcome is the group's, which has
 // the interruptions as its causes if an older worker has recorded it.
 func (g *group) skipInterruptedWaits(c *call, outcome *journal.Entry) {
-	interrupted := func(m *future) bool {
+	interrupted := func(m *plainFuture) bool {
 		if recorded := m.recorded(c); recorded != nil {
 			return recorded.Kind == journal.KindInterrupted && (outcome == nil || !slices.Contains(outcome.Causes, m.path))
 		}
@@ -242,7 +239,7 @@ func (g *group) resolveAll(ctx context.Context, c *call) (*journal.Entry, error)
 // order in which they happened, and the results of detached children.
 func (g *group) recordChildren(ctx context.Context, c *call) error {
 	var writes []journal.Write
-	seen := make(map[*future]bool)
+	seen := make(map[*plainFuture]bool)
 	for _, m := range g.members {
 		if m.child == nil || m.recorded(c) != nil || seen[m] {
 			continue
@@ -253,7 +250,7 @@ func (g *group) recordChildren(ctx context.Context, c *call) error {
 	}
 	slices.SortStableFunc(writes, func(a, b journal.Write) int { return cmp.Compare(a.Entry.EndedMs, b.Entry.EndedMs) })
 	j := &c.run.journal
-	return j.exclusively(j.failing, func() error {
+	return j.exclusively(c.run.failing, func() error {
 		for len(writes) > 0 {
 			written, err := c.run.recordSome(ctx, writes)
 			if err != nil {
@@ -310,7 +307,7 @@ func (g *group) passed(c *call) {
 }
 
 // first returns the member that wins a Select, or nil.
-func (g *group) first(c *call) (winner *future) {
+func (g *group) first(c *call) (winner *plainFuture) {
 	var best progress
 	for _, m := range g.members {
 		if p := m.progress(c); p.done && !c.resolving[m.path] && (winner == nil || p.Before(best.Readiness)) {

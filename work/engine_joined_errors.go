@@ -29,7 +29,7 @@ func joinedWith(err error, matches func(error) bool) error {
 
 // logIgnored logs the errors that err joins with a suspension or a snooze. They fail nothing, because the
 // function runs again, and so nothing else shows them.
-func (r *Run) logIgnored(err error) {
+func (r *plainRun) logIgnored(err error) {
 	if !slices.ContainsFunc(errorTree(err), postpones) {
 		return
 	}

@@ -38,12 +38,12 @@ type mapItem struct {
 }
 
 // openSlots returns the slots of a Map with the scope of ctx. The caller must close them.
-func (r *Run) openSlots(ctx context.Context, limit int) *mapSlots {
+func (r *plainRun) openSlots(ctx context.Context, limit int) *mapSlots {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	s := scopeOf(ctx)
+	s := plainScopeOf(ctx)
 	if s.step == nil || s.step.pass.run != r {
-		s.step, s.item = &r.journal.pass.root, nil
+		s.step, s.item = &r.pass.root, nil
 	}
 	m := &mapSlots{step: s.step, scope: s.path, outer: s.item, limit: limit, running: make(map[*mapItem]bool), wake: make(chan struct{}, 1)}
 	m.step.maps = append(m.step.maps, m)

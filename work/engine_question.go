@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -14,12 +15,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
-func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt, answers answerCheck) *Future[T] {
-	if run.inWorkflow() {
-		return workflowQuestion[T](ctx, run, name, within, prompt)
-	}
+func (r *plainRun) question(ctx context.Context, name string, within time.Duration, prompt Prompt, answers answerCheck) future {
 	ctx = unwatched(ctx)
-	f := new(Future[T])
+	f := new(plainFuture)
 	stored, invalid := prompt.encode()
 	// current is the latest round that has been opened.
 	var current round
@@ -30,12 +28,13 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 			return next, err
 		}
 		next.number = start.Number()
-		next.untilMs, err = namedStep(ctx, c, f.path, f.path.Child(rules.SendStep(next.n)), func(ctx context.Context) (int64, error) {
-			run.journal.mu.Lock()
-			now := timeOf(run.journal.nowMs())
-			run.journal.mu.Unlock()
-			return next.send(ctx, run, previous, now, within, prompt.Send)
+		send := newStepCall(rules.SendStep(next.n), func(ctx context.Context) (int64, error) {
+			r.journal.mu.Lock()
+			now := timeOf(r.journal.nowMs())
+			r.journal.mu.Unlock()
+			return next.send(ctx, r.attempt, previous, now, within, prompt.Send)
 		}, nil)
+		next.untilMs, err = typed[int64](c.namedStep(ctx, f.path, f.path.Child(send.name), send))
 		if err == nil {
 			current = next
 		}
@@ -43,16 +42,18 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	}
 	f.check = func(c *call) progress { return current.check(c) }
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		outcome, _, err := awaitAnswer[T](ctx, c, current, answers, open)
+		outcome, _, err := c.awaitAnswer(ctx, current, answers, open)
 		return outcome, err
 	}
-	f.result = takenValue[T]
+	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (any, error) {
+		return c.takenValue(answers.typ, outcome)
+	}
 	f.verify = func(c *call, _ *journal.Entry) error { return c.checkPayload(f.path, stored.Payload) }
-	return f.create(ctx, run, name, journal.KindQuestion, func(c *call) (err error) {
+	return f.create(ctx, r, name, journal.KindQuestion, func(c *call) (err error) {
 		if err := cmp.Or(rules.ValidatePresent("send", prompt.Send), invalid); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
 		}
-		if err := run.checkSuspendable(); err != nil {
+		if err := r.checkSuspendable(); err != nil {
 			return c.end(err)
 		}
 		c.replay.Settle(f.path) // a group that ends without the answer does not replay the later rounds
@@ -66,26 +67,26 @@ func (r round) check(c *call) progress {
 }
 
 // awaitAnswer returns the first answer that decodes, or the expiry. open starts the next round.
-func awaitAnswer[T any](ctx context.Context, c *call, r round, answers answerCheck, open func(context.Context, *call, round) (round, error)) (*journal.Entry, T, error) {
+func (c *call) awaitAnswer(ctx context.Context, r round, answers answerCheck, open func(context.Context, *call, round) (round, error)) (*journal.Entry, any, error) {
 	for {
-		var answer, none T
+		var answer any
 		p, err := c.awaitClosing(ctx, r)
 		if err != nil {
-			return nil, none, err
+			return nil, nil, err
 		}
 		if p.Offer == nil {
 			p.Outcome.EndedMs = p.ReadyMs // a Select goes by the deadline, however late this is recorded
-			return p.Outcome, none, nil
+			return p.Outcome, nil, nil
 		}
 		if _, skipped := c.replay.Closing(r.number); !skipped {
-			err = c.decode(p.Offer.Answer(), &answer)
+			answer, err = c.decode(answers.typ, p.Offer.Answer())
 			if err == nil {
-				err = answers.check(c, r.path, p.Offer)
+				err = answers.check(&c.baseCall, r.path, p.Offer)
 			}
 			if err == nil {
 				return p.Outcome, answer, nil
 			}
-			err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode the answer to question %q into %T: %w", r.path, none, err))
+			err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode the answer to question %q into %T: %w", r.path, reflect.Zero(answers.typ).Interface(), err))
 		}
 		if err == nil {
 			r, err = open(ctx, c, r)
@@ -94,7 +95,7 @@ func awaitAnswer[T any](ctx context.Context, c *call, r round, answers answerChe
 			err = errPending
 		}
 		if err != nil {
-			return nil, none, err
+			return nil, nil, err
 		}
 	}
 }
@@ -124,7 +125,7 @@ func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, a
 		stored.Schema = valuecheck.SchemaOf(answers.typ)
 	}
 	err := stored.Check()
-	if err == nil && answers.rejects(c) {
+	if err == nil && answers.rejects(&c.baseCall) {
 		err = answers.checkType()
 	}
 	if err != nil {

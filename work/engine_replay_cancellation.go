@@ -13,15 +13,15 @@ import (
 // startPrelude withholds the job's cancellation until the replay has repeated what preceded it. It reads
 // the journal at once, because a handler may wait for its context without making a call.
 func (p *pass) startPrelude(ctx context.Context) {
-	c := &call{pass: p, step: &p.root, named: true}
+	c := p.root.newCall(namedCall)
 	if c.load(ctx) == nil {
-		p.prelude = p.run.journal.trace.Prelude(p.replay.Journal)
+		p.prelude = p.run.trace.Prelude(p.replay.Journal)
 	}
 	if p.prelude == nil || p.prelude.Over() {
 		p.endPrelude()
 		return
 	}
-	p.preludeTimer = time.AfterFunc(durationOf(p.prelude.TookMs)+p.run.worker.delays.timeout, func() {
+	p.preludeTimer = time.AfterFunc(durationOf(p.prelude.TookMs)+p.run.worker.plain.delays.timeout, func() {
 		p.run.journal.mu.Lock()
 		defer p.run.journal.mu.Unlock()
 		if p.stop == nil {
@@ -66,28 +66,28 @@ func (c *call) awaitPrelude() {
 // noteCancellation precedes each event, because the context is canceled without the journal's lock.
 func (p *pass) noteCancellation() {
 	if p.run.cancelDelivered() {
-		p.run.journal.trace.Record(journal.Event{Type: journal.Canceled, AtMs: uint64(time.Since(p.root.began).Milliseconds())})
+		p.run.trace.Record(journal.Event{Type: journal.Canceled, AtMs: uint64(time.Since(p.root.began).Milliseconds())})
 	}
 }
 
 // cancelDelivered reports whether the handler's context has been canceled for a cancel request.
-func (r *Run) cancelDelivered() bool {
+func (r *plainRun) cancelDelivered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.requested.Cancel != nil && !r.withholdsCancel
 }
 
 // cancelWithheld reports whether the job is canceled, and the handler does not know yet.
-func (r *Run) cancelWithheld() bool {
+func (r *plainRun) cancelWithheld() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.requested.Cancel != nil && r.withholdsCancel
 }
 
 // limitWithholding leaves the cleanup most of its time, however slow the replay is. The caller holds the lock.
-func (r *Run) limitWithholding() {
+func (r *plainRun) limitWithholding() {
 	if r.withholdingTimer == nil {
-		limit := cmp.Or(durationOf(r.process.Policy.CleanupMs)/4, r.worker.delays.timeout)
+		limit := cmp.Or(durationOf(r.process.Policy.CleanupMs)/4, r.worker.plain.delays.timeout)
 		r.withholdingTimer = time.AfterFunc(limit, func() {
 			r.worker.logger.Warn("replay gets the cancellation early, and may skip a cleanup; raise the cleanup timeout", "job", r.process.ID)
 			r.releaseCancellation()
@@ -95,7 +95,7 @@ func (r *Run) limitWithholding() {
 	}
 }
 
-func (r *Run) releaseCancellation() {
+func (r *plainRun) releaseCancellation() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.withholdingTimer != nil {
@@ -103,4 +103,31 @@ func (r *Run) releaseCancellation() {
 	}
 	r.withholdsCancel, r.withholdingTimer = false, nil
 	r.deliverCause()
+}
+
+// start cancels the context at once if the run was interrupted before.
+func (r *plainRun) start(stop context.CancelCauseFunc, withholdsCancel bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.stop, r.withholdsCancel = stop, withholdsCancel
+	r.deliverCause()
+}
+
+// deliverCause cancels the handler's context if there is a reason. The caller holds the lock.
+func (r *plainRun) deliverCause() {
+	onlyCanceled := r.cause == ErrCancelRequested && !r.draining && !r.ended && r.requested.Abandon == nil
+	switch {
+	case r.stop == nil || r.cause == nil:
+	case onlyCanceled && r.withholdsCancel:
+		r.limitWithholding()
+	default:
+		r.stop(r.cause)
+	}
+}
+
+func (r *plainRun) cancelReason() *string {
+	if !r.cancelDelivered() {
+		return nil
+	}
+	return r.stopRequests().Cancel
 }

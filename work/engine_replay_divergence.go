@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file decides what happens when a replay leaves the trace: the handler restarts, the attempt
@@ -58,12 +59,12 @@ func (restart) Error() string {
 }
 
 // strict reports whether the pass may start nothing new while a recorded call is missing.
-func (p *pass) strict() bool { return p.run.journal.trace.Strict && !p.run.cancelDelivered() }
+func (p *pass) strict() bool { return p.run.trace.Strict && !p.run.cancelDelivered() }
 
 // unordered reports whether the handler may skip any recorded call, because it has a canceled context
 // where the first run had none.
 func (p *pass) unordered() bool {
-	if !p.run.journal.trace.Strict {
+	if !p.run.trace.Strict {
 		return p.run.stopRequested()
 	}
 	return !p.caughtUp && p.run.cancelDelivered()
@@ -213,7 +214,7 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 	c.waived = append(c.waived, paths...)
 	message := fmt.Sprintf("the replay stopped waiting for the recorded call %q, and may take another path than the first run%s", gap.Path, c.step.orderAdvice())
 	c.run.logAfterUnlock(slog.LevelWarn, "replay timed out waiting for a recorded call", "step", gap.Path.String())
-	if err := c.run.storeTrace(c.step.ctx, c.run.journal.trace.Len()); err != nil {
+	if err := c.run.storeTrace(c.step.ctx, c.run.trace.Len()); err != nil {
 		return c.end(err)
 	}
 	if err := c.run.record(c.step.ctx, journal.Warning(rules.WarningReplayTimeout, message)); !retry.StateFull(err) {
@@ -286,14 +287,14 @@ func (c *call) checkComplete(s *stepRun, final bool) error {
 // mayBeRemoved reports whether a missing call needs only a short wait. It needs some, because the job that
 // missed it before may just have taken another path.
 func (p *pass) mayBeRemoved(gap *journal.Gap) bool {
-	return !gap.Strict && gap.Type == journal.Called && p.run.worker.removed.has(p.run.Kind(), gap.Path)
+	return !gap.Strict && gap.Type == journal.Called && p.run.worker.plain.removed.has(p.run.Kind(), gap.Path)
 }
 
 // learnRemovedCalls is called when the pass is over.
 func (p *pass) learnRemovedCalls() {
 	for _, path := range p.waived {
 		if !p.replay.Reached(path) {
-			p.run.worker.removed.add(p.run.Kind(), path)
+			p.run.worker.plain.removed.add(p.run.Kind(), path)
 		}
 	}
 }
@@ -356,16 +357,18 @@ func replayDelaysFromEnvironment() (replayDelays, error) {
 	return replayDelays{timeout: durationOf(ms)}, nil
 }
 
-// replayTimeout leaves a job with a short attempt timeout the time to diverge, or to proceed.
-func (r *Run) replayTimeout() time.Duration {
-	if limit := durationOf(r.process.Policy.AttemptMs); limit > 0 {
-		return min(r.worker.delays.timeout, limit/8)
+func (r *plainRun) replayTimeout() time.Duration { return r.worker.plain.delays.timeoutOf(&r.process) }
+
+// timeoutOf leaves a job with a short attempt timeout the time to diverge, or to proceed.
+func (d replayDelays) timeoutOf(job *registry.ProcessRecord) time.Duration {
+	if limit := durationOf(job.Policy.AttemptMs); limit > 0 {
+		return min(d.timeout, limit/8)
 	}
-	return r.worker.delays.timeout
+	return d.timeout
 }
 
 // attemptEndsSoon reports whether less than a quarter of the attempt timeout is left.
-func (r *Run) attemptEndsSoon() bool {
+func (r *plainRun) attemptEndsSoon() bool {
 	limit := durationOf(r.process.Policy.AttemptMs)
 	return limit > 0 && r.worker.clock()-r.began > limit-limit/4
 }

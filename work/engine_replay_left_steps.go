@@ -45,7 +45,7 @@ func (c *call) noteLeftSteps() {
 	s.cancelable = slices.DeleteFunc(s.cancelable, func(step cancelableStep) bool {
 		left := !step.call.over.Load() && step.ctx.Err() != nil
 		if left {
-			c.run.journal.trace.Record(journal.Event{Type: journal.Left, Step: s.path, Path: step.path, AtMs: atMs})
+			c.run.trace.Record(journal.Event{Type: journal.Left, Step: s.path, Path: step.path, AtMs: atMs})
 		}
 		return left || step.call.over.Load()
 	})
@@ -54,7 +54,7 @@ func (c *call) noteLeftSteps() {
 // waiveLeftSteps is called when the handler has returned interruptions in order to be retried. It has
 // waited for those steps after all, and the retry must run them.
 func (c *call) waiveLeftSteps(ctx context.Context, paths []journal.Path) {
-	trace, order := c.run.journal.trace, c.orderOf(c.step)
+	trace, order := c.run.trace, c.orderOf(c.step)
 	before := trace.Len()
 	for _, path := range paths {
 		if order.Left(path) && c.replay.Outcome(path) == nil {

@@ -11,10 +11,28 @@ import (
 // maxHeldLines limits the lines that wait for the next recorded call. Further ones are logged at once.
 const maxHeldLines = 1000
 
+func (r *plainRun) logger(ctx context.Context) *slog.Logger {
+	w := r.newWriter(ctx, logStream)
+	w.lenient = true
+	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(w, nil), quietHandler{r.logHandler(), w}))
+}
+
+func (r *plainRun) replaying(ctx context.Context) bool {
+	if ctx == nil || r.stepOf(ctx) != nil {
+		return false
+	}
+	w := r.newWriter(ctx, logStream)
+	if w.loadJournal() != nil {
+		return false
+	}
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	return w.pass.replays()
+}
+
 // replays is [Run.Replaying] for a caller that holds the journal's lock.
-func (s *stepRun) replays() bool {
-	p := s.pass
-	if s.parent != nil || p.live || p.returned || p.replay == nil {
+func (p *pass) replays() bool {
+	if p.live || p.returned || p.replay == nil {
 		return false
 	}
 	return p.replay.Replaying() && !p.run.cancelDelivered()
@@ -24,7 +42,7 @@ func (s *stepRun) replays() bool {
 // the handler has reached its next recorded call.
 type quietHandler struct {
 	slog.Handler
-	writer *streamWriter
+	writer *handlerWriter
 }
 
 func (h quietHandler) Handle(ctx context.Context, record slog.Record) error {
@@ -43,14 +61,13 @@ func (h quietHandler) WithGroup(name string) slog.Handler {
 }
 
 func (h quietHandler) hold(ctx context.Context, record slog.Record) bool {
-	w := h.writer
+	w, p := h.writer, h.writer.pass
 	if w.loadJournal() != nil {
 		return false
 	}
-	w.run.journal.mu.Lock()
-	defer w.run.journal.mu.Unlock()
-	p := w.step.pass
-	if !w.step.replays() || len(p.heldLines) >= maxHeldLines {
+	p.run.journal.mu.Lock()
+	defer p.run.journal.mu.Unlock()
+	if !p.replays() || len(p.heldLines) >= maxHeldLines {
 		return false
 	}
 	record = record.Clone()

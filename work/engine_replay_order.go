@@ -26,8 +26,8 @@ const (
 type ordering struct {
 	// order is nil until the function makes a named call.
 	order *journal.Order
-	// began is when the function did, and lastEvent when it last made a call or got an outcome.
-	began, lastEvent time.Time
+	// lastEvent is when the function last made a call or got an outcome.
+	lastEvent time.Time
 	// overlaps counts the calls that began while another was in progress.
 	overlaps int
 	// turns has the withheld calls, in the order in which they proceed.
@@ -89,7 +89,7 @@ var errWithheld = errors.New("the call was held until its context was done")
 // orderOf returns the order of a function, and starts it if necessary.
 func (p *pass) orderOf(s *stepRun) *journal.Order {
 	if s.order == nil {
-		s.order, s.lastEvent = p.run.journal.trace.Order(s.path), s.began
+		s.order, s.lastEvent = p.run.trace.Order(s.path), s.began
 	}
 	return s.order
 }
@@ -122,7 +122,7 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 		return nil
 	}
 	delete(c.expected, string(path))
-	c.run.worker.removed.forget(c.run.Kind(), path)
+	c.run.worker.plain.removed.forget(c.run.Kind(), path)
 	order := c.orderOf(c.step)
 	known := order.Knows(path)
 	for item := range c.item.chain {
@@ -142,7 +142,7 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 			return err
 		}
 	}
-	trace, idle := c.run.journal.trace, time.Since(c.step.lastEvent)
+	trace, idle := c.run.trace, time.Since(c.step.lastEvent)
 	c.note(c.step, journal.Event{Type: journal.Called, Path: path, Overlapped: c.step.calls > 1})
 	c.noteLeftSteps()
 	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
@@ -342,7 +342,7 @@ func (c *call) maxWait(t *turn, gap *journal.Gap) time.Duration {
 	}
 	if s.disorder != t.Disorder {
 		s.disorder = t.Disorder
-		s.graceUntil = time.Now().Add(c.run.worker.delays.scale(earlyGrace + durationOf(gap.DelayMs)))
+		s.graceUntil = time.Now().Add(c.run.worker.plain.delays.scale(earlyGrace + durationOf(gap.DelayMs)))
 	}
 	if c.mode == paced && t.wasReceived() && c.mayPace(t) { // or it could outrun a timer that had won
 		return max(time.Until(s.graceUntil), durationOf(t.TookMs)-time.Since(t.began))
@@ -355,7 +355,7 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 	if owner.gapSince.IsZero() || owner.gapAt != gap.Position {
 		owner.gapAt, owner.gapSince = gap.Position, time.Now()
 	}
-	delays := c.run.worker.delays
+	delays := c.run.worker.plain.delays
 	limit := delays.scale(min(durationOf(gap.AtMs), durationOf(gap.DelayMs)+longestDelayOutsideSteps)) + c.run.replayTimeout()
 	if c.mayBeRemoved(gap) {
 		limit = min(limit, delays.scale(durationOf(gap.DelayMs)+earlyGrace))

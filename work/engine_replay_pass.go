@@ -10,30 +10,18 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // pass is one run of the handler from the top. An attempt usually has one. It has another when a
 // stand-in error or the replay's timing changed its path, or when a goroutine was too slow for a suspension.
 type pass struct {
-	run    *Run
-	root   stepRun
-	cancel context.CancelCauseFunc
+	handlerRun
+	run  *plainRun
+	root stepRun
 	// contextChecks counts how often the handler's code has looked at its context. It outlives the pass.
 	contextChecks *atomic.Int64
 	// derived means that middleware can cancel that context.
 	derived bool
-	// replay is nil until the first call.
-	replay     *journal.Replay
-	noStandIns bool
-	// stop is why no further step may start. It replaces whatever the handler returns.
-	stop error
-	// changed is closed when blocked calls have to check their conditions. It is nil while none waits.
-	changed chan struct{}
-	// running has the step functions that have not returned.
-	running map[*stepRun]bool
-	// pins counts the reasons not to yield.
-	pins int
 	// resolving has the futures whose outcome a call is waiting for or recording. It goes by path,
 	// because two goroutines can each create the same group.
 	resolving map[journal.Path]bool
@@ -50,18 +38,14 @@ type pass struct {
 	suspension
 	spawning
 	handlerText
-	// finishing is set once the handler has returned, and returned once its last writes are done too.
-	finishing, returned bool
-	// dropped has the steps that were still running when it succeeded.
+	// dropped has the steps that were still running when the handler succeeded.
 	dropped []string
-	// nextInput is set if it has continued as new instead.
-	nextInput registry.JSON
 	// askedToContinue is set once [ContinueAsNew] has returned its request.
 	askedToContinue bool
 
-	// named is set once the handler has made a call that is not deprecated. Until then it is
+	// hasNamedCalls is set once the handler has made a call that is not deprecated. Until then it is
 	// suspended exactly as released versions do it.
-	named bool
+	hasNamedCalls bool
 	// beyond is set when the handler passes the point at which the previous attempt stopped, and
 	// concurrent once two of its calls have overlapped.
 	beyond, concurrent bool
@@ -72,7 +56,7 @@ type pass struct {
 }
 
 // begin makes p the current pass, and returns the handler's context.
-func (p *pass) begin(run *Run) context.Context {
+func (p *pass) begin(run *plainRun) context.Context {
 	strict, leased := rules.Strict(&run.process), run.lease.Context()
 	parent, runsOn := leased, strict || run.process.Runs.LateCall != nil
 	if runsOn {
@@ -86,11 +70,13 @@ func (p *pass) begin(run *Run) context.Context {
 	defer run.journal.mu.Unlock()
 	// A later pass must not hide a cancellation that the handler has received.
 	hasPrelude := strict && !run.emptyLog
-	if run.journal.pass != nil {
+	if run.pass != nil {
 		hasPrelude = strict && !run.cancelDelivered()
 	}
 	run.start(cancel, hasPrelude)
-	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
+	p.attempt, p.run, p.cancel = run.attempt, run, cancel
+	p.root = stepRun{stepFunction: stepFunction{handler: &p.handlerRun, ctx: ctx, nesting: &p.root}, pass: p}
+	run.pass, run.handler = p, &p.handlerRun
 	p.contextChecks = new(atomic.Int64)
 	if jobs.AtMostOnce(&run.process) { // it cannot restart
 		p.mode = withholding
@@ -103,7 +89,7 @@ func (p *pass) begin(run *Run) context.Context {
 	}
 	p.expectLateCall(run.process.Runs.LateCall)
 	p.root.began = time.Now()
-	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
+	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root.stepFunction})
 }
 
 // enterHandler takes the context that middleware has passed on, and returns the handler's.
@@ -174,11 +160,11 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	case run.yielded.Load():
 		err = ErrWaiting
 	case restarts:
-		next = &pass{noStandIns: p.noStandIns, replaying: replaying{mode: again.mode}}
+		next = &pass{handlerRun: handlerRun{noStandIns: p.noStandIns}, replaying: replaying{mode: again.mode}}
 	case diverges:
 		run.logAfterUnlock(slog.LevelWarn, "replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
 			"which can give a call in a loop another call's result: use work.Do", "step", diverged.step)
-		next = &pass{noStandIns: true, replaying: replaying{mode: p.mode}}
+		next = &pass{handlerRun: handlerRun{noStandIns: true}, replaying: replaying{mode: p.mode}}
 	case stop == ErrWaiting:
 		if next = p.forLateCalls(); next == nil {
 			p.requestSuspension()
@@ -190,7 +176,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 		run.mu.Unlock()
 	}
 	if stop == errReturned && run.journal.origin != nil && (err == nil || errors.Is(err, errFinal)) {
-		run.worker.journals.forget(run.process.ID)
+		run.shared.journals.forget(run.process.ID)
 	}
 	if next != nil {
 		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once
@@ -215,7 +201,7 @@ func (p *pass) unlinkLease() {
 // checkReturn stops the pass if the handler's result cannot be trusted, and otherwise records the
 // interruptions that the result depends on.
 func (p *pass) checkReturn(ctx context.Context, err error) {
-	c := &call{pass: p, step: &p.root, named: true}
+	c := p.root.newCall(namedCall)
 	if c.checkComplete(&p.root, p.isFinal(err)) != nil {
 		return
 	}

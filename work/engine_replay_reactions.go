@@ -89,7 +89,7 @@ func (c *call) reactionTimeLeft(t *turn) (left time.Duration) {
 	ahead := durationOf(t.Event.AtMs) - time.Since(s.began)
 	for _, r := range s.reacting {
 		age := time.Since(r.began)
-		limit := c.run.worker.delays.scale(min(longestDelayOutsideSteps, c.run.longestWait(age)))
+		limit := c.run.worker.plain.delays.scale(min(longestDelayOutsideSteps, c.run.longestWait(age)))
 		left = max(left, min(ahead-r.lead, limit-age))
 	}
 	return min(left, durationOf(t.TookMs)-time.Since(t.began))
@@ -121,7 +121,7 @@ func (c *call) awaitReactions(t *turn) {
 func (c *call) pollGoroutines(t *turn, d time.Duration) {
 	s, began := c.step, time.Now()
 	c.sleepUnlocked(context.Background(), t.wake, nil, d)
-	busy := c.run.worker.goroutines.busySince(began)
+	busy := c.run.worker.plain.goroutines.busySince(began)
 	if busy != nil {
 		s.forgetGoroutines(busy)
 	}

@@ -52,7 +52,7 @@ func (c *call) pace(ctx context.Context, t *turn, replayed bool) error {
 
 // reactionPause returns how much longer the goroutine that got the previous outcome may need.
 func (c *call) reactionPause(t *turn) time.Duration {
-	s, limit := c.step, c.run.worker.delays.scale(reactionTime)
+	s, limit := c.step, c.run.worker.plain.delays.scale(reactionTime)
 	if !t.Overlapped && !c.overlapping() {
 		return 0
 	}
@@ -63,7 +63,7 @@ func (c *call) reactionPause(t *turn) time.Duration {
 		return 0
 	}
 	if previous := c.replay.Outcome(t.Previous.Path); previous != nil && previous.Failure() {
-		return min(durationOf(t.PauseMs), c.run.worker.delays.scale(rankDelay)) - time.Since(s.lastEvent)
+		return min(durationOf(t.PauseMs), c.run.worker.plain.delays.scale(rankDelay)) - time.Since(s.lastEvent)
 	}
 	return s.budgetedPause(min(durationOf(t.PauseMs), limit))
 }
@@ -77,7 +77,7 @@ func (s *stepRun) budgetedPause(d time.Duration) time.Duration {
 
 // awaitGivingUp lets the caller's context end again, as it had before the first run got the outcome.
 func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
-	delays := c.run.worker.delays
+	delays := c.run.worker.plain.delays
 	began, strict, budget := time.Now(), t.Strict && c.strict(), delays.timeout
 	defer func() { c.repeatedTimeouts += time.Since(began) }()
 	limit := durationOf(c.run.process.Policy.AttemptMs)

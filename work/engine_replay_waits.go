@@ -14,7 +14,7 @@ import (
 const raceTime = 20 * time.Millisecond
 
 // awaitTurn returns when the future may be resolved. Errors: errWithheld, and those that end the attempt.
-func (f *future) awaitTurn(ctx context.Context, c *call) error {
+func (f *plainFuture) awaitTurn(ctx context.Context, c *call) error {
 	order := c.orderOf(c.step)
 	if c.stop != nil || f.failedUnrecorded() != nil || !order.Replays() || order.Delivered(f.path) || f.impliedSuccess() {
 		return nil
@@ -35,7 +35,7 @@ func (f *future) awaitTurn(ctx context.Context, c *call) error {
 
 // yieldToEarlier records the outcome of a wait that became ready while the job was suspended. Other
 // goroutines may be racing theirs against it, so they go by the time of readiness.
-func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
+func (f *plainFuture) yieldToEarlier(ctx context.Context, c *call) error {
 	if ctx.Err() != nil || !c.replay.StoppedAt(f.path) || inspectStack().handler {
 		return nil
 	}
@@ -54,12 +54,12 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 	c.leaveRace()
 	c.step.enqueue(t)
 	c.racing = t
-	c.pause(ctx, c.run.worker.delays.scale(raceTime))
+	c.pause(ctx, c.run.worker.plain.delays.scale(raceTime))
 	for c.step.turns[0] != t && c.stop == nil && ctx.Err() == nil {
 		c.sleepUnlocked(ctx, t.wake, nil, recheckInterval)
 	}
 	// The goroutine of the previous wait has its outcome, but may not have claimed its win yet.
-	c.pause(ctx, c.step.budgetedPause(c.run.worker.delays.scale(reactionTime)))
+	c.pause(ctx, c.step.budgetedPause(c.run.worker.plain.delays.scale(reactionTime)))
 	var err error
 	if c.stop == nil && ctx.Err() == nil {
 		err = f.advance(ctx, c)
@@ -79,4 +79,4 @@ func (c *call) leaveRace() {
 }
 
 // impliedSuccess reports that the outcome is that of a child in a group, which has had its turn.
-func (f *future) impliedSuccess() bool { return f.implied != nil && !f.implied.Failure() }
+func (f *plainFuture) impliedSuccess() bool { return f.implied != nil && !f.implied.Failure() }

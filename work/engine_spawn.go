@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 const (
@@ -31,12 +33,55 @@ type spawning struct {
 	// lost is why the pending children will never be registered.
 	lost  error
 	timer *time.Timer
-	// submitEnds has what the hooks of the pending children have returned, by the child's ID.
-	submitEnds map[string]submitEnds
+}
+
+func (r *plainRun) spawn(ctx context.Context, name, kind string, input any, opts []Option, t reflect.Type) future {
+	ctx = unwatched(ctx)
+	f := new(plainFuture)
+	f.check = func(c *call) progress { return c.childProgress(f.child.Child) }
+	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
+		for {
+			if err := c.refresh(ctx, f.check(c).Condition); err != nil {
+				return nil, err
+			}
+			if child := c.run.journal.children.finished[f.child.Child]; child != nil {
+				return child.Outcome(f.path, f.child), nil
+			}
+			if err := c.awaitEvent(ctx, c.waitFor(ctx, f.check)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) (any, error) {
+		value, err := c.childResult(ctx, f.child, outcome)
+		if err != nil {
+			return nil, err
+		}
+		return c.decodeReceived(t, f.child.Path, &journal.Entry{Name: f.child.Path.String(), Sequence: f.child.Sequence, Value: value})
+	}
+	// An input's MarshalJSON is the handler's code, so it runs without the lock.
+	child, invalid := r.newChild(kind, input, opts)
+	var altered *valuecheck.Alteration
+	if invalid == nil {
+		altered = r.alterationOfChild(kind, input)
+	}
+	f.verify = func(c *call, outcome *journal.Entry) error {
+		if outcome != nil && !rules.Strict(&r.process) {
+			return nil // 0.3.0 has let a job use the result of a child whose kind was renamed since
+		}
+		return c.checkChildKind(f.path, kind)
+	}
+	return f.create(ctx, r, name, journal.KindSpawn, func(c *call) error {
+		if c.replay.Start(f.path) != nil {
+			return nil
+		}
+		rejected := c.tolerate(fmt.Sprintf("the input of child %q", f.path), altered)
+		return c.spawn(ctx, f, child, cmp.Or(invalid, rejected))
+	})
 }
 
 // spawn adds a child to the pending ones.
-func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegistration, invalid error) error {
+func (c *call) spawn(ctx context.Context, f *plainFuture, child registry.ProcessRegistration, invalid error) error {
 	err := c.mayProceed(string(f.path))
 	if err == nil {
 		err = c.skipInDryRun(ctx, f.path.String(), f.path)
@@ -92,7 +137,7 @@ func (p *pass) registerPending(ctx context.Context) error {
 		return nil
 	}
 	j := &p.run.journal
-	return j.exclusively(j.spawning, func() error {
+	return j.exclusively(p.run.spawning, func() error {
 		for len(p.pending) > 0 && p.lost == nil {
 			if errors.Is(p.stop, errFinal) { // the job is about to fail
 				p.lost = p.stop

@@ -4,10 +4,25 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
+
+func (r *plainRun) do(ctx context.Context, step stepCall) (value any, err error) {
+	ctx = unwatched(ctx)
+	c := r.enter(ctx, namedCall)
+	defer c.leave()
+	if step.invalid != nil {
+		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", step.name, step.invalid)))
+	}
+	if err = c.load(ctx); err == nil {
+		value, err = c.namedStep(ctx, c.step.path, c.scope.Child(step.name), step)
+	}
+	c.noteDropped(ctx, step.name, err)
+	return value, err
+}
 
 // claim uses a name, and returns its recorded outcome or nil.
 func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal.Kind) (*journal.Entry, error) {
@@ -34,16 +49,14 @@ func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal
 }
 
 // namedStep replays or runs the step at path. owner is the step or question around it.
-func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn func(context.Context) (T, error), opts []StepOption) (value T, err error) {
+func (c *call) namedStep(ctx context.Context, owner, path journal.Path, step stepCall) (value any, err error) {
 	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
 	replayed := outcome != nil
 	if _, withheld := err.(*StepError); withheld {
-		err = c.holdIfCommitted(ctx, path, *optionsOf[T](c, opts), err)
+		err = c.holdIfCommitted(ctx, path, *step.options(&c.run.process), err)
 	}
 	if outcome == nil && err == nil {
-		o := optionsOf[T](c, opts)
-		o.function = fn
-		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, *o)
+		outcome, err = c.runToOutcome(ctx, path, step.run, *step.options(&c.run.process))
 	}
 	switch {
 	case err == errDryRun:
@@ -55,7 +68,7 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 	var failure *journal.Entry
 	if outcome.Failure() {
 		failure = outcome
-	} else if value, err = decodeResult[T](c, outcome); err != nil {
+	} else if value, err = c.decodeResult(step.result, outcome); err != nil {
 		return value, err
 	}
 	if owner == c.step.path {
@@ -67,7 +80,7 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 		err = stepErrorOf(failure)
 	}
 	if err != nil {
-		return *new(T), err
+		return nil, err
 	}
 	return value, nil
 }
@@ -157,7 +170,7 @@ func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Conte
 // resumes reports whether a run enters an unfinished outer step, whose function may have to clean up after
 // its inner calls. first means that this call has not run it yet.
 func (c *call) resumes(path journal.Path, first bool) bool {
-	return first && (c.replay.HasInnerCalls(path) || c.run.journal.trace.HasCalls(path))
+	return first && (c.replay.HasInnerCalls(path) || c.run.trace.HasCalls(path))
 }
 
 // permitContext returns the context that can interrupt the wait for a permit.
@@ -174,7 +187,7 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 		c.awaitPrelude()
 	}
 	err := c.prepare(ctx, path.String())
-	if err == nil && c.run.journal.trace.Stored() < c.mustStore {
+	if err == nil && c.run.trace.Stored() < c.mustStore {
 		if err := c.run.storeTrace(ctx, c.mustStore); err != nil {
 			return c.writeError(&journal.Entry{Path: path}, err)
 		}
@@ -198,17 +211,18 @@ func (c *call) warnOfMissingVersion(path journal.Path) {
 // runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
 func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	path := journal.Path(m.Path)
-	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: m.Path, meter: m}
+	s := c.newStepRun(c.replay.Enter(c.step.frame, path), stepFunction{path: path, source: m.Path, meter: m})
 	s.keySuffix = c.replay.KeySuffix(&c.run.process, path)
 	after := m.after
 	if m.Run == 0 {
 		after = c.replay.LastFailure()
 	}
 	if o.Database != nil {
-		s.transactional, fn = true, c.inTransaction(s, fn, o)
+		s.transactional, fn = true, c.inTransaction(&s.stepFunction, fn, o)
 	}
 	fnCtx, cancel := context.WithCancel(ctx)
-	value, timedOut, err := c.callFunction(fnCtx, cancel, s, fn, o.timeout)
+	defer cancel()
+	value, timedOut, err := c.callFunction(fnCtx, &s.stepFunction, fn, o.timeout, func(err error) { c.awaitInnerCalls(s, cancel, err) })
 
 	var entry *journal.Entry
 	final := false
@@ -217,7 +231,7 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 		c.run.journal.mu.afterUnlock(func() { c.run.logIgnored(returned) })
 		final = failureOf(err).Permanent(c.replay.Journal)
 	}
-	if s.order != nil || c.run.journal.trace.HasCalls(path) {
+	if s.order != nil || c.run.trace.HasCalls(path) {
 		// An error stops the pass. A function whose context is done may skip its calls.
 		s.stopped = s.stopped || ctx.Err() == nil && c.checkComplete(s, err == nil || final) != nil
 	}
@@ -229,11 +243,11 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 	case diverging != "":
 		return nil, c.end(divergence{diverging})
 	case err == nil:
-		if entry, err = c.resultEntry(s, value, o); err != nil {
+		if entry, err = c.resultEntry(&s.stepFunction, value, o); err != nil {
 			return nil, err
 		}
 	default:
-		entry = c.failureEntry(s, err, timedOut, o)
+		entry = c.failureEntry(&s.stepFunction, err, timedOut, o)
 	}
 	entry.After, entry.TookMs = after, s.tookMs
 	pause := pauseOf(err)
@@ -269,9 +283,25 @@ func (c *call) concludeRun(ctx context.Context, s *stepRun, entry *journal.Entry
 	return entry, c.recordInterruptions(ctx, s, proceeding)
 }
 
+// awaitInnerCalls cancels the calls that a function has left running, and waits for them.
+func (c *call) awaitInnerCalls(s *stepRun, cancel func(), err error) {
+	var dropped []string
+	s.succeeded = err == nil
+	if s.calls > 0 && s.succeeded {
+		dropped = c.droppedSteps(s)
+	}
+	cancel()
+	if s.calls > 0 {
+		c.removeInFlight()
+		c.waitUntil(func() bool { return s.calls == 0 })
+		c.inFlight++
+	}
+	c.run.warnOfDropped(dropped)
+}
+
 // noteRetry tells replays that the next run of a function need not make the calls of this one.
 func (c *call) noteRetry(s *stepRun) {
-	if trace := c.run.journal.trace; s.path != "" && trace.HasCalls(s.path) {
+	if trace := c.run.trace; s.path != "" && trace.HasCalls(s.path) {
 		trace.Record(journal.Event{Type: journal.Retried, Step: s.path})
 	}
 }
@@ -289,10 +319,10 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 	c.pin()
 	defer c.unpin()
 	j := &c.run.journal
-	if j.backoffs == nil {
-		j.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}
+	if c.run.backoffs == nil {
+		c.run.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}
 	}
-	plan := j.backoffs.Plan(retry, c.run.stopRequests(), j.nowMs())
+	plan := c.run.backoffs.Plan(retry, c.run.stopRequests(), j.nowMs())
 	w := &wait{Condition: jobs.Condition{UntilMs: retry.DueMs()}, backoff: true, inPlace: plan.InWorker}
 	w.ready = func() bool {
 		return !plan.NeedsClaim && j.nowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
@@ -305,7 +335,7 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 // around it, even if their context is done.
 func (c *call) storeCallFirst() {
 	if c.step.parent != nil && !c.replay.HasInnerCalls(c.step.path) {
-		c.mustStore = c.run.journal.trace.Len()
+		c.mustStore = c.run.trace.Len()
 	}
 }
 
@@ -320,4 +350,12 @@ func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOpt
 		return cmp.Or(err, interruption)
 	}
 	return c.announce(context.WithoutCancel(ctx), path)
+}
+
+func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
+	preferred, err := c.baseCall.preferCommitted(ctx, entry, o)
+	if preferred != entry {
+		c.cleanup = c.cleanup && c.wasLive // a call that could not start anything is no cleanup
+	}
+	return preferred, err
 }

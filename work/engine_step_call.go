@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -17,33 +16,23 @@ import (
 // call is one call of a step, wait or version marker. It holds the journal's lock from enter to
 // leave.
 type call struct {
+	baseCall
 	*pass
 	// step is the function that made the call, and scope is where its name is resolved.
 	step  *stepRun
 	scope journal.Path
 	// item is nil outside a Map.
 	item *mapItem
-	// named is false for the deprecated calls, whose errors do not end the attempt.
-	named bool
 	// misuse is a fault in the handler's code that the call will report.
 	misuse error
 	// fresh is the number of the first read of the journal that starts after the call did.
 	fresh uint64
-	// over is set when the call has returned. [IdempotencyKey] reads it without the lock.
-	over atomic.Bool
 	// probing is set while a group advances a member, which must not block.
 	probing bool
-	// written is the last entry that the call has stored, and writtenValue was its value, so that a large
-	// one need not be downloaded.
-	written      *journal.Entry
-	writtenValue registry.JSON
-	// observed is nil unless the call runs a step's function for which there are hooks.
-	observed *observedStep
 
 	began time.Time
-	// wasLive means that the caller's context was not done then, and cleanup that the handler had received
-	// the job's cancellation.
-	wasLive, cleanup bool
+	// wasLive means that the caller's context was not done then.
+	wasLive bool
 	// overlapped means that the function had another call in progress then, and overlapsBefore was its count.
 	overlapped     bool
 	overlapsBefore int
@@ -56,37 +45,14 @@ type call struct {
 
 // stepRun is one run of a step's function, or of the handler.
 type stepRun struct {
+	stepFunction
 	pass   *pass
 	parent *stepRun
-	depth  int
 	frame  *journal.Frame
-	// call is the one that runs the function, or nil for the handler.
-	call *call
-	// ctx is the context that the function was given.
-	ctx context.Context
-	// path is empty for the handler, and for a deprecated Step that cannot be a scope.
-	path    journal.Path
-	counted bool
-	// keySuffix follows a path in the function's idempotency keys.
-	keySuffix journal.Path
-	// transactional marks the function of a SQL step.
-	transactional bool
-	// source identifies its text, and streams are those that it has written to.
-	source  string
-	streams []string
-	// calls counts the inner calls in progress.
-	calls    int
-	returned bool
 	// succeeded means that it has returned without an error.
 	succeeded bool
-	// stopped is set when an inner call has returned the pass's stop error.
-	stopped bool
 	// interrupted has the inner interruptions that are not recorded yet.
 	interrupted []interruption
-	// meter is nil for the handler and for a deprecated Step.
-	meter *meter
-	// tookMs is how long the function ran.
-	tookMs uint64
 	// signals says which signals it has got.
 	signals signalWaits
 	// maps has its calls of Map that have not returned.
@@ -106,15 +72,17 @@ const (
 )
 
 // enter starts a call. The caller must defer leave, and then call load.
-func (r *Run) enter(ctx context.Context, named bool) *call {
+func (r *plainRun) enter(ctx context.Context, named bool) *call {
 	j := &r.journal
 	j.mu.Lock()
-	s := scopeOf(ctx)
+	s := plainScopeOf(ctx)
 	if s.step == nil || s.step.pass.run != r {
-		s.step = &j.pass.root
+		s.step = &r.pass.root
 	}
-	c := &call{pass: s.step.pass, step: s.step, scope: s.path, named: named, fresh: j.reads + 1}
+	c := s.step.newCall(named)
+	c.scope, c.fresh = s.path, j.reads+1
 	c.place()
+	c.caller = c.step
 	if s.item != nil && s.item.slots.step == c.step {
 		c.item = s.item
 	}
@@ -122,7 +90,7 @@ func (r *Run) enter(ctx context.Context, named bool) *call {
 		item.calls++
 	}
 	c.endReactions()
-	c.pass.named = c.pass.named || named
+	c.pass.hasNamedCalls = c.pass.hasNamedCalls || named
 	c.began, c.wasLive, c.cleanup = time.Now(), ctx.Err() == nil, r.cancelDelivered()
 	c.overlapped = c.step.calls > 0
 	if c.overlapped {
@@ -149,7 +117,7 @@ func (c *call) place() {
 	if len(c.running) > c.step.depth && inspectStack().steps > c.step.depth {
 		for s := range c.running {
 			if s.depth == len(c.running) { // every other running step encloses it
-				c.step, c.scope = s, s.path
+				c.step, c.scope = stepRunOf(s), s.path
 			}
 		}
 		if c.named {
@@ -184,8 +152,6 @@ func (c *call) leave() {
 // load makes the journal available to the call.
 func (c *call) load(ctx context.Context) error {
 	switch m := c.step.meter; {
-	case c.run.inWorkflow():
-		return c.end(c.run.workflow.rejectPlainCall(ctx))
 	case m != nil && m.Once && c.misuse == nil:
 		return c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q runs at most once, so it cannot make steps, spawn children or wait: move those out of it", c.step.path)))
 	case c.step.transactional && c.misuse == nil:
@@ -282,7 +248,7 @@ func (c *call) checkEventLimit(name string) error {
 // order in which the handler gets them.
 func (c *call) record(ctx context.Context, entry *journal.Entry) error {
 	if j := &c.run.journal; entry.Failure() {
-		return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })
+		return j.exclusively(c.run.failing, func() error { return c.write(ctx, entry) })
 	}
 	return c.write(ctx, entry)
 }
@@ -331,7 +297,7 @@ func (c *call) recordInterruptions(ctx context.Context, s *stepRun, why recordRe
 		return nil
 	}
 	j := &c.run.journal
-	return j.exclusively(j.failing, func() error {
+	return j.exclusively(c.run.failing, func() error {
 		// An entry leaves the list after its write, so that other goroutines wait for that too.
 		for ; len(s.interrupted) > 0; s.interrupted = slices.Delete(s.interrupted, 0, 1) {
 			if next := s.interrupted[0]; next.started || why != failingPermanently {
@@ -363,7 +329,7 @@ func (c *call) delayFailure(ctx context.Context, entry *journal.Entry) {
 		delay = maxRankDelay
 	}
 	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
-		c.run.journal.unlocked(func() { retry.Sleep(ctx, c.run.worker.delays.scale(delay)) })
+		c.run.journal.unlocked(func() { retry.Sleep(ctx, c.run.worker.plain.delays.scale(delay)) })
 	}
 }
 

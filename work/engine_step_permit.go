@@ -18,24 +18,16 @@ func (o *stepOptions) needsPermit() bool {
 
 // permitWaits has the steps of an attempt that wait for permits. The journal's lock guards it.
 type permitWaits struct {
-	lastRun uint64
 	// waiting has a channel for each path, which is closed and removed when the step has to ask again.
 	waiting map[string]chan struct{}
 	polling bool
 	lanes   map[string]*permitLane
 }
 
-// nextRun numbers a request or a release.
-func (w *permitWaits) nextRun() uint64 {
-	w.lastRun++
-	return w.lastRun
-}
-
 // acquire returns when the step has its permit, or else with the failure to record. Errors: errInterrupted,
 // and those that end the attempt.
 func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, err error) {
-	waits := &c.run.journal.permits
-	m.Run, m.after = waits.nextRun(), c.replay.LastFailure()
+	m.Run, m.after = c.run.nextPermitRun(), c.replay.LastFailure()
 	if err := jobs.CheckPermit(&m.PermitRequest); err != nil {
 		return nil, c.end(handlerError(err))
 	}
@@ -44,7 +36,7 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 	if err != nil {
 		return nil, err
 	}
-	m.Run = waits.nextRun() // the first one may be stale by now
+	m.Run = c.run.nextPermitRun() // the first one may be stale by now
 	for {
 		if err := c.awaitHandBack(ctx, m); err != nil {
 			return nil, err
@@ -59,12 +51,12 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 			denied.After = m.after
 			return denied, nil
 		case status.Stale:
-			m.Run = waits.nextRun()
+			m.Run = c.run.nextPermitRun()
 		case !status.Granted:
 			err = c.awaitPermit(ctx, m, status)
 		case c.run.handsBack(m):
 			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
-			m.Run, m.settled = waits.nextRun(), false
+			m.Run, m.settled = c.run.nextPermitRun(), false
 			continue
 		}
 		if err == nil {
@@ -85,7 +77,7 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 
 // handsBack reports whether a step is left to another worker, because the drain timeout could cut off its
 // only run. A job that is at-most-once or has to stop may get no other attempt.
-func (r *Run) handsBack(m *meter) bool {
+func (r *plainRun) handsBack(m *meter) bool {
 	return m.Once && r.slots.Ctx.Err() != nil && !jobs.AtMostOnce(&r.process) && !r.stopRequested()
 }
 
@@ -117,8 +109,8 @@ func (c *call) awaitPermit(ctx context.Context, m *meter, status registry.Permit
 	j, path := &c.run.journal, m.Path
 	w := &wait{wake: c.run.followPermit(path), inPlace: status.InPlaceMs > 0 || jobs.AtMostOnce(&c.run.process)}
 	defer func() {
-		if j.permits.waiting[path] == w.wake {
-			delete(j.permits.waiting, path)
+		if c.run.permits.waiting[path] == w.wake {
+			delete(c.run.permits.waiting, path)
 		}
 	}()
 	w.Permits = true
@@ -130,8 +122,8 @@ func (c *call) awaitPermit(ctx context.Context, m *meter, status registry.Permit
 }
 
 // followPermit returns the channel of a waiting step. All steps of the attempt share one long poll.
-func (r *Run) followPermit(path string) chan struct{} {
-	waits := &r.journal.permits
+func (r *plainRun) followPermit(path string) chan struct{} {
+	waits := &r.permits
 	if waits.waiting == nil {
 		waits.waiting = make(map[string]chan struct{})
 	}
@@ -143,16 +135,16 @@ func (r *Run) followPermit(path string) chan struct{} {
 	return waits.waiting[path]
 }
 
-func (r *Run) pollPermits() {
+func (r *plainRun) pollPermits() {
 	j, ctx := &r.journal, r.whileLeased(context.Background())
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for pause := time.Duration(0); len(j.permits.waiting) > 0 && ctx.Err() == nil; {
+	for pause := time.Duration(0); len(r.permits.waiting) > 0 && ctx.Err() == nil; {
 		var paths []string
 		var err error
 		j.unlocked(func() {
 			retry.Sleep(ctx, pause)
-			paths, err = r.registry.(registry.Permits).AwaitPermits(ctx, r.process.ID, registry.MaxPermitWaitMs)
+			paths, err = r.worker.registry.(registry.Permits).AwaitPermits(ctx, r.process.ID, registry.MaxPermitWaitMs)
 		})
 		// The poll returns at once while a step that it has woken has not asked again.
 		pause = min(max(2*pause, time.Millisecond), pollInterval)
@@ -160,12 +152,12 @@ func (r *Run) pollPermits() {
 			pause = time.Millisecond
 		}
 		for _, path := range paths {
-			if wake := j.permits.waiting[path]; wake != nil {
+			if wake := r.permits.waiting[path]; wake != nil {
 				close(wake)
-				delete(j.permits.waiting, path)
+				delete(r.permits.waiting, path)
 				pause = time.Millisecond
 			}
 		}
 	}
-	j.permits.polling = false
+	r.permits.polling = false
 }

@@ -22,7 +22,7 @@ type permitLane struct {
 
 // enterLane returns when the step may ask. The caller must call leave, even after an error.
 func (c *call) enterLane(ctx context.Context, m *meter) (leave func(), err error) {
-	waits := &c.run.journal.permits
+	waits := &c.run.permits
 	name := fmt.Sprintf("%q %q", c.step.path, m.LimitKeys)
 	for _, amount := range m.Estimate {
 		name += " " + amount.Unit

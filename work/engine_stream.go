@@ -1,6 +1,9 @@
 package work
 
 import (
+	"cmp"
+	"context"
+	"io"
 	"slices"
 	"strconv"
 
@@ -8,11 +11,49 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// loadJournal tells a handler that writes before its first step whether it is being replayed.
-func (w *streamWriter) loadJournal() error {
-	r := w.run
+// handlerWriter writes the text of a handler outside its steps.
+type handlerWriter struct {
+	streamWriter
+	ctx  context.Context
+	pass *pass
+}
+
+func (r *plainRun) stream(ctx context.Context, name string) io.Writer { return r.newWriter(ctx, name) }
+
+func (r *plainRun) newWriter(ctx context.Context, name string) *handlerWriter {
 	r.journal.mu.Lock()
-	known := w.step.pass.replay != nil || r.journal.entries == nil && r.attempt == 1 && r.keptEvents() == 0
+	defer r.journal.mu.Unlock()
+	p := r.pass
+	if s := plainScopeOf(ctx).step; s != nil && s.pass.run == r {
+		p = s.pass
+	}
+	return &handlerWriter{streamWriter: streamWriter{step: &p.root.stepFunction, name: name}, ctx: ctx, pass: p}
+}
+
+func (w *handlerWriter) Write(p []byte) (int, error) { return w.writeInParts(p, w.write) }
+
+func (w *handlerWriter) write(data []byte) error {
+	if err := w.loadJournal(); err != nil {
+		return err
+	}
+	p := w.pass
+	p.run.journal.mu.Lock()
+	defer p.run.journal.mu.Unlock()
+	text, err := w.accept(data)
+	if err = cmp.Or(err, p.stop); err != nil { // after a stop, the next replay gets here again
+		return err
+	}
+	if text != "" {
+		p.emit(scopeOf(w.ctx).path, w.name, text)
+	}
+	return nil
+}
+
+// loadJournal tells a handler that writes before its first step whether it is being replayed.
+func (w *handlerWriter) loadJournal() error {
+	r := w.pass.run
+	r.journal.mu.Lock()
+	known := w.pass.replay != nil || r.journal.entries == nil && r.number == 1 && r.keptEvents() == 0
 	r.journal.mu.Unlock()
 	if known {
 		return nil
@@ -68,23 +109,17 @@ func branchOf(scope journal.Path) journal.Path {
 	return scope
 }
 
-// emit queues the text of a step or of the handler.
-func (p *pass) emit(s *stepRun, scope journal.Path, stream, text string) {
-	t, streams := heldText{StreamText: registry.StreamText{Stream: stream, Source: s.source, Text: text}}, &s.streams
-	switch {
-	case s.parent != nil:
-	case branchOf(scope) == "":
+// emit queues the text of the handler.
+func (p *pass) emit(scope journal.Path, stream, text string) {
+	t, streams := heldText{StreamText: registry.StreamText{Stream: stream, Text: text}}, &p.root.streams
+	if branchOf(scope) == "" {
 		t.Source = "/" + strconv.Itoa(p.names)
-	default:
+	} else {
 		b := p.branch(scope)
 		t.Source, t.branch, streams = "/"+string(scope)+"/"+strconv.Itoa(b.names), scope, &b.streams
 	}
 	if t.First = !slices.Contains(*streams, stream); t.First {
 		*streams = append(*streams, stream)
-	}
-	if s.parent != nil {
-		p.run.queueText(t.StreamText)
-		return
 	}
 	p.held, p.heldBytes = append(p.held, t), p.heldBytes+len(text)
 	if p.live || p.replay == nil || !p.replay.Replaying() {

@@ -110,7 +110,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			return c.workerError(err)
 		}
 		var stack stack
-		if c.pass.named {
+		if c.pass.hasNamedCalls {
 			stack = inspectStack()
 			w.inBranch = !stack.handler
 		} else if w.JobID != "" {
@@ -126,7 +126,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if lingers = c.mayLinger(w); lingers {
 			w.quiet = max(w.quiet, lingerTime)
 		}
-		w.quiet = c.run.worker.delays.scale(w.quiet)
+		w.quiet = c.run.worker.plain.delays.scale(w.quiet)
 		if c.waits == nil {
 			c.waits = make(map[*wait]bool)
 		}
@@ -149,7 +149,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			return nil
 		case c.named && ctx.Err() != nil:
 			return errInterrupted
-		case (c.pass.named || c.run.cleansUp()) && ctx.Err() != nil:
+		case (c.pass.hasNamedCalls || c.run.cleansUp()) && ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
 		if s := c.stepWithCanceledCalls(); s != nil {
@@ -216,7 +216,7 @@ const recheckInterval = time.Second
 // suspendIfQuiet suspends the job if nothing can make progress. Otherwise it returns how soon that
 // may change without a notify.
 func (p *pass) suspendIfQuiet() time.Duration {
-	awaitsQuiet := p.named || p.expectsSiblings()
+	awaitsQuiet := p.hasNamedCalls || p.expectsSiblings()
 	if awaitsQuiet && p.inFlight > 0 {
 		return recheckInterval
 	}
@@ -234,7 +234,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	for w := range p.waits {
 		quiet = max(quiet, w.quiet)
 	}
-	if p.named {
+	if p.hasNamedCalls {
 		p.quietUntil = p.quietSince.Add(quiet)
 	}
 	switch {
@@ -252,7 +252,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	var fallback, preferred jobs.Condition
 	backoffs := false
 	for w := range p.waits {
-		if p.named && (w.ready() || w.ctx.Err() != nil) {
+		if p.hasNamedCalls && (w.ready() || w.ctx.Err() != nil) {
 			return time.Millisecond // its goroutine is about to proceed
 		}
 		fallback.Add(w.Condition)
@@ -276,7 +276,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if !fallback.Listens() && !stop.Requested() {
 		read = 0
 	}
-	p.suspend(&parking{preferred.Parking(read, p.named), fallback.Parking(read, p.named)})
+	p.suspend(&parking{preferred.Parking(read, p.hasNamedCalls), fallback.Parking(read, p.hasNamedCalls)})
 	return 0
 }
 
@@ -306,7 +306,7 @@ func (p *pass) suspend(parking *parking) {
 		}
 	}
 	// A lenient job gets ErrWaiting at once. If that may have canceled a branch, its next attempt finds out.
-	if p.named && p.unlink != nil && !p.run.stopRequested() {
+	if p.hasNamedCalls && p.unlink != nil && !p.run.stopRequested() {
 		p.runOn()
 	} else {
 		p.cancel(p.halt(ErrWaiting))

@@ -27,7 +27,7 @@ func (p *pass) runOn() {
 	p.runsOn = true
 	for w := range p.waits {
 		// A step's context is canceled when it returns, and so may be one that the handler has derived.
-		w.held = p.run.journal.trace.Strict && (w.inStep || p.derived || p.contextChecks.Load() > 0)
+		w.held = p.run.trace.Strict && (w.inStep || p.derived || p.contextChecks.Load() > 0)
 		p.handlerWaited = p.handlerWaited || !w.inBranch && !w.held
 	}
 	p.requestSuspension()
@@ -40,10 +40,10 @@ func (p *pass) runOn() {
 
 // runsOn reports whether the job is suspended, and its handler does not know. An error from a report of
 // progress or a stream would end a branch on its way to a call, so those are dropped. A replay repeats them.
-func (r *Run) runsOn() bool {
+func (r *plainRun) runsOn() bool {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	p := r.journal.pass
+	p := r.pass
 	return p != nil && p.runsOn && p.root.ctx.Err() == nil
 }
 
@@ -52,7 +52,7 @@ func (p *pass) requestSuspension() {
 	if p.provisional != nil {
 		return
 	}
-	if p.named {
+	if p.hasNamedCalls {
 		p.provisional = p.newProvisional()
 	}
 	r := p.run
@@ -116,12 +116,12 @@ func (p *pass) noteLate(key string) {
 // either a reaction to ErrWaiting, or comes from a slow goroutine, and then the job might wait for
 // ever for the reply to a request that it has not sent. Only a replay can tell the two apart.
 func (p *pass) forLateCalls() *pass {
-	if !p.named || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.abortReason() != nil || p.run.stopRequested() {
+	if !p.hasNamedCalls || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.abortReason() != nil || p.run.stopRequested() {
 		return nil
 	}
 	awaited := maps.Clone(p.late)
 	maps.Copy(awaited, p.awaited)
-	return &pass{named: true, noStandIns: p.noStandIns, replaying: replaying{mode: p.mode}, suspension: suspension{
+	return &pass{hasNamedCalls: true, handlerRun: handlerRun{noStandIns: p.noStandIns}, replaying: replaying{mode: p.mode}, suspension: suspension{
 		expected: maps.Clone(p.late), awaited: awaited, hold: max(p.hold, 2*p.lateBy+lateMargin), latePasses: p.latePasses + 1,
 	}}
 }

@@ -18,8 +18,8 @@ const firstPatientAttempt = 16
 
 // patient reports whether the attempt delays its suspension. Such attempts get rarer as they get longer, so
 // the cost per attempt is constant. They go by a number that all workers share.
-func (r *Run) patient() bool {
-	return r.attempt >= firstPatientAttempt && bits.OnesCount64(r.attempt) == 1
+func (r *plainRun) patient() bool {
+	return r.number >= firstPatientAttempt && bits.OnesCount64(r.number) == 1
 }
 
 // labelBranches gives the handler's goroutine a profiler label, which those that it starts inherit.
@@ -59,7 +59,7 @@ func (p *pass) polls() bool {
 // counts from the first such moment, so that a poll does not extend it.
 func (p *pass) patienceLeft() time.Duration {
 	r := p.run
-	if !p.named || !r.patient() || r.process.FirstStarted == nil || r.slots.Ctx.Err() != nil {
+	if !p.hasNamedCalls || !r.patient() || r.process.FirstStarted == nil || r.slots.Ctx.Err() != nil {
 		return 0
 	}
 	if p.staysUntil.IsZero() {
@@ -72,7 +72,7 @@ func (p *pass) patienceLeft() time.Duration {
 		age := durationOf(now - min(now, r.process.FirstStarted.StartedAtMs))
 		// The steps after the last poll need as much of the attempt timeout as those before the first.
 		spare := r.longestWait(0) - time.Since(p.root.began)
-		p.staysUntil = time.Now().Add(min(time.Duration(r.attempt)*perAttempt, age/4, spare))
+		p.staysUntil = time.Now().Add(min(time.Duration(r.number)*perAttempt, age/4, spare))
 		p.margins = make(map[time.Time]time.Duration)
 	}
 	left := time.Until(p.staysUntil)

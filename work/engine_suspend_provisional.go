@@ -92,9 +92,9 @@ func (s *provisional) begin(ctx context.Context) {
 	s.stop = func() {
 		timer.Stop()
 		unwatch()
-		s.worker.suspended.CompareAndDelete(s.jobID, s)
+		s.worker.plain.suspended.CompareAndDelete(s.jobID, s)
 	}
-	s.worker.suspended.Store(s.jobID, s)
+	s.worker.plain.suspended.Store(s.jobID, s)
 }
 
 // end unwinds what is left of the handler. It reports whether the suspension has yet to be confirmed.
@@ -156,7 +156,7 @@ func (s *provisional) update(late *registry.LateCall) {
 
 // unwindSuspended ends the handler that an earlier attempt at a job has left running, since that may
 // hold a lock which the replay needs.
-func (w *Worker) unwindSuspended(jobID string) {
+func (w *plainWorker) unwindSuspended(jobID string) {
 	if earlier, found := w.suspended.Load(jobID); found {
 		earlier.(*provisional).end()
 	}
@@ -168,10 +168,11 @@ type suspendedHandler struct {
 	returned   <-chan struct{}
 }
 
-func (w *Worker) noteRunningOn(run *Run, returned <-chan struct{}) {
-	run.mu.Lock()
-	id, handler := run.process.ID, suspendedHandler{run.provisional, returned}
-	run.mu.Unlock()
+func (r *plainRun) noteRunningOn(returned <-chan struct{}) {
+	w := &r.worker.plain
+	r.mu.Lock()
+	id, handler := r.process.ID, suspendedHandler{r.provisional, returned}
+	r.mu.Unlock()
 	w.runningOn.Store(id, handler)
 	go func() {
 		<-returned
@@ -186,15 +187,15 @@ func (h suspendedHandler) unwind(timeout time.Duration) {
 }
 
 // awaitEarlierHandler keeps the deferred functions of an earlier attempt from undoing what this one sets up.
-func (w *Worker) awaitEarlierHandler(run *Run) {
+func (w *plainWorker) awaitEarlierHandler(run *attempt) {
 	if earlier, found := w.runningOn.Load(run.process.ID); found {
-		earlier.(suspendedHandler).unwind(run.replayTimeout())
+		earlier.(suspendedHandler).unwind(w.delays.timeoutOf(&run.process))
 	}
 }
 
 // awaitSuspendedHandlers is called at a shutdown, because the program may exit next.
-func (w *Worker) awaitSuspendedHandlers() {
-	deadline := time.Now().Add(w.stopTimeout)
+func (w *plainWorker) awaitSuspendedHandlers(timeout time.Duration) {
+	deadline := time.Now().Add(timeout)
 	for _, handler := range w.runningOn.Range {
 		handler.(suspendedHandler).unwind(time.Until(deadline))
 	}

@@ -20,21 +20,21 @@ const (
 )
 
 // withTrace adds the unstored events to an entry, and calls write.
-func (r *Run) withTrace(ctx context.Context, entry *journal.Entry, write func() error) error {
+func (r *plainRun) withTrace(ctx context.Context, entry *journal.Entry, write func() error) error {
 	j := &r.journal
 	switch {
 	case !entry.Carries():
 		return write()
-	case !entry.Takes(j.trace.Unstored()):
-		if err := r.storeTrace(ctx, j.trace.Len()); err != nil {
+	case !entry.Takes(r.trace.Unstored()):
+		if err := r.storeTrace(ctx, r.trace.Len()); err != nil {
 			return err
 		}
 		return write()
 	}
 	written := false
-	if len(j.trace.Unstored()) > maxSharedEvents {
-		err := j.exclusively(j.tracing, func() error {
-			if written = len(j.trace.Unstored()) > maxSharedEvents; written {
+	if len(r.trace.Unstored()) > maxSharedEvents {
+		err := j.exclusively(r.tracing, func() error {
+			if written = len(r.trace.Unstored()) > maxSharedEvents; written {
 				return r.attachTrace(ctx, entry, write)
 			}
 			return nil
@@ -47,21 +47,21 @@ func (r *Run) withTrace(ctx context.Context, entry *journal.Entry, write func() 
 }
 
 // storeTrace stores at least the first n events, in notes.
-func (r *Run) storeTrace(ctx context.Context, n int) error {
+func (r *plainRun) storeTrace(ctx context.Context, n int) error {
 	j := &r.journal
-	if j.trace.Stored() >= n {
+	if r.trace.Stored() >= n {
 		return nil
 	}
-	return j.exclusively(j.tracing, func() error {
-		if j.trace.Stored() >= n {
+	return j.exclusively(r.tracing, func() error {
+		if r.trace.Stored() >= n {
 			return nil
 		}
 		return r.attachTrace(ctx, nil, func() error { return nil })
 	})
 }
 
-func (r *Run) attachTrace(ctx context.Context, carrier *journal.Entry, write func() error) error {
-	trace := r.journal.trace
+func (r *plainRun) attachTrace(ctx context.Context, carrier *journal.Entry, write func() error) error {
+	trace := r.trace
 	n := trace.Len()
 	for _, note := range journal.Attach(trace.Unstored(), carrier, r.granted.FencingToken) {
 		if err := r.record(ctx, note.Entry); err != nil {
@@ -75,19 +75,20 @@ func (r *Run) attachTrace(ctx context.Context, carrier *journal.Entry, write fun
 	return nil
 }
 
-func (r *Run) loadTrace() {
-	r.journal.trace = r.journal.entries.Trace(journal.LastContinue(&r.process))
-	r.journal.trace.Strict = rules.Strict(&r.process)
+func (r *plainRun) afterFirstRead() {
+	r.failing, r.spawning, r.tracing = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	r.trace = r.journal.entries.Trace(journal.LastContinue(&r.process))
+	r.trace.Strict = rules.Strict(&r.process)
 }
 
 // record stores an entry. The effect has already happened, so it keeps trying for as long as the
 // lease is trusted, even if ctx is done.
-func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
+func (r *plainRun) record(ctx context.Context, entry *journal.Entry) error {
 	return r.withTrace(ctx, entry, func() error { return r.append(ctx, entry) })
 }
 
 // recordSome stores as many of the writes as fit into one atomic batch, and returns their number.
-func (r *Run) recordSome(ctx context.Context, writes []journal.Write) (written int, err error) {
+func (r *plainRun) recordSome(ctx context.Context, writes []journal.Write) (written int, err error) {
 	err = r.withTrace(ctx, writes[0].Entry, func() (err error) {
 		written, err = r.appendSome(ctx, writes)
 		return err

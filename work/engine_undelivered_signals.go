@@ -46,21 +46,22 @@ func (w *signalWaits) report(j *journal.Journal) journal.Deliveries {
 
 // recordUndelivered tells the leader which signals to pass on although the waits of the handler, which
 // has succeeded, have taken them.
-func (r *Run) recordUndelivered() error {
+func (r *plainRun) recordUndelivered() (leftovers, error) {
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	p := j.pass
+	p := r.pass
+	left := leftovers{steps: p.dropped}
 	if p.replay == nil {
-		return nil
+		return left, nil
 	}
 	// A goroutine that the handler has left behind may be storing its receipt.
 	for wait := range p.root.signals.gotOwn {
 		p.waitUntil(func() bool { return !p.resolving[wait] })
 	}
-	signals := p.root.signals.report(p.replay.Journal).Undelivered
-	if signals == nil || p.nextInput == nil && !p.replay.HasSubmitted(signals) {
-		return nil // a warning is all that can become of them
+	left.signals = p.root.signals.report(p.replay.Journal).Undelivered
+	if left.signals == nil || p.nextInput == nil && !p.replay.HasSubmitted(left.signals) {
+		return left, nil // a warning is all that can become of them
 	}
-	return r.record(r.lease.Context(), journal.UndeliveredNote(signals, r.granted.FencingToken))
+	return left, r.record(r.lease.Context(), journal.UndeliveredNote(left.signals, r.granted.FencingToken))
 }

@@ -26,7 +26,7 @@ type FailedJob[In any] struct {
 	// and that Message is never empty.
 	Code, Message string
 
-	run      *Run
+	attempt  *attempt
 	input    registry.JSON
 	inputErr error
 }
@@ -37,7 +37,7 @@ func (f FailedJob[In]) Input() (in In, err error) {
 	if f.inputErr != nil {
 		return in, f.inputErr
 	}
-	return decodeInput[In](f.run, f.input)
+	return decodeInput[In](f.attempt, f.input)
 }
 
 // HandleFailure is [HandleWith] for a kind that other jobs name with [OnFailure]. fn is an ordinary
@@ -49,16 +49,16 @@ func HandleFailure[In any](w *Worker, kind string, fn func(ctx context.Context, 
 		return
 	}
 	w.handle(kind, func(ctx context.Context, run *Run) (any, error) {
-		record, err := run.readFailedJob()
+		record, err := run.attempt.readFailedJob()
 		if err != nil {
 			return nil, err
 		}
 		state, output := record.Status.State, record.Status.AwaitOutput
 		failed := FailedJob[In]{
 			ID: record.ID, Kind: record.Identity.Kind, State: state,
-			Code: cmp.Or(output.Code, state.String()), Message: cmp.Or(output.Message, "the job ended as "+state.String()), run: run,
+			Code: cmp.Or(output.Code, state.String()), Message: cmp.Or(output.Message, "the job ended as "+state.String()), attempt: &run.attempt,
 		}
-		failed.input, failed.inputErr = run.inputOf(&record)
+		failed.input, failed.inputErr = run.attempt.inputOf(&record)
 		if failed.inputErr != nil && failureOf(failed.inputErr).Code != FailureValueLost {
 			return nil, failed.inputErr
 		}
@@ -70,12 +70,12 @@ func HandleFailure[In any](w *Worker, kind string, fn func(ctx context.Context, 
 const deniedSnooze = 30 * time.Second
 
 // readFailedJob returns the finished job whose failure this one handles.
-func (r *Run) readFailedJob() (record registry.ProcessRecord, err error) {
+func (r *attempt) readFailedJob() (record registry.ProcessRecord, err error) {
 	link := r.process.Runs.FailureOf
 	if link == nil {
 		return record, Fail(FailureNoFailedJob, fmt.Errorf("kind %q is a failure handler: name it in the option on_failure of another job, instead of submitting it", r.Kind()))
 	}
-	record, err = getJob(registry.WithReadLevel(r.lease.Context(), registry.Linearizable), r.registry, link.ProcessID)
+	record, err = getJob(registry.WithReadLevel(r.lease.Context(), registry.Linearizable), r.worker.registry, link.ProcessID)
 	switch {
 	case errors.Is(err, registry.ErrPermissionDenied) && r.worker.checking == nil:
 		// The handler must not run out of attempts before an operator has replaced the token.

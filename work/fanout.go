@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -89,4 +90,20 @@ func AwaitChildren[T any](ctx context.Context, run *Run, ids ...string) ([]T, er
 // Errors: [ErrWaiting], [*Failure], [registry.ErrNotFound].
 func AwaitChild[T any](ctx context.Context, run *Run, id string) (T, error) {
 	return awaitChild[T](ctx, run, id, nil)
+}
+
+// awaitChild suspends the job until all siblings have finished, if it has to suspend it for id.
+func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []string) (T, error) {
+	var none T
+	if err := rules.ValidateID("id", id); err != nil {
+		return none, Fail(FailureCannotWait, err)
+	}
+	if err := present(ctx, "run", run); err != nil {
+		return none, err
+	}
+	output, err := run.attempt.engine.awaitChild(ctx, id, siblings)
+	if err != nil {
+		return none, err
+	}
+	return resultOf[T](id, output)
 }

@@ -56,6 +56,13 @@ func QuestionWith[T any](ctx context.Context, run *Run, name string, within time
 	return question[T](ctx, run, name, within, prompt, answerCheck{typ: reflect.TypeFor[T](), schema: prompt.Schema})
 }
 
+func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt, answers answerCheck) *Future[T] {
+	if err := present(ctx, "run", run); err != nil {
+		return failedFuture[T](err)
+	}
+	return &Future[T]{run.attempt.engine.question(ctx, name, within, prompt, answers)}
+}
+
 // Answer replies to the [Question] with the given number. If it returns nil, this value is the
 // question's answer. After an OutcomeUnknown error the answer may have been stored, in which case a second
 // call returns [ErrQuestionClosed].

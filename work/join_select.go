@@ -3,9 +3,9 @@ package work
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // Awaitable is a [Future] of any type.
@@ -34,6 +34,22 @@ func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 	return join(ctx, journal.GroupSettle, futures)
 }
 
+func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) *Future[[]T] {
+	members, engine := membersOf(futures)
+	if engine != nil {
+		return &Future[[]T]{engine.join(ctx, kind, members, sliceOf[T])}
+	}
+	group := groupWithoutEngine(ctx, members)
+	if group.empty && len(members) > 0 {
+		values := make([]any, len(members))
+		for i, member := range members {
+			values[i] = member.emptyValue
+		}
+		group.emptyValue = sliceOf[T](values)
+	}
+	return &Future[[]T]{*group}
+}
+
 // Select waits until one of the futures has succeeded or failed, and returns it. Its Await then
 // returns at once. The others remain pending: no signal is consumed, and no child is canceled. But a
 // [Join] takes its signals as they come, so select the same Join again instead of creating new waits. Those
@@ -52,25 +68,18 @@ func Select(ctx context.Context, futures ...Awaitable) (Awaitable, error) {
 	if len(futures) == 0 {
 		return nil, Fail(FailureInvalidStep, errors.New("work.Select needs at least one future"))
 	}
-	if run := workflowOf(futures); run != nil {
-		return workflowSelect(ctx, run, futures)
+	err := rules.ValidateContext(ctx)
+	if err != nil {
+		return nil, err
 	}
-	f := new(Future[Awaitable])
-	g := f.group(ctx, journal.GroupSelect, futures)
-	f.check = g.checkAny
-	f.resolve = g.resolveAny
-	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (Awaitable, error) {
-		if i := slices.IndexFunc(g.members, func(m *future) bool { return m.path == outcome.Winner }); i >= 0 {
-			if winner := g.members[i]; !winner.progress(c).failed {
-				c.deliver(winner.signalWaits...) // the handler may only need to know which has won
-			}
-			return futures[i], nil
-		}
-		return nil, c.missing(f.path, "winner")
+	first := 0
+	if members, engine := membersOf(futures); engine != nil {
+		first, err = engine.selectFirst(ctx, members)
+	} else {
+		_, err = groupWithoutEngine(ctx, members).await(ctx)
 	}
-	first, err := f.Await(ctx)
-	if first == nil && err == nil { // a dry run
-		first = futures[0]
+	if err != nil {
+		return nil, err
 	}
-	return first, err
+	return futures[first], nil
 }

@@ -8,10 +8,10 @@ import (
 )
 
 // TakeOverJournalCache makes w use the cache of another worker.
-func (w *Worker) TakeOverJournalCache(from *Worker) { w.journals = from.journals }
+func (w *Worker) TakeOverJournalCache(from *Worker) { w.shared.journals = from.shared.journals }
 
 // JournalCacheBytes returns the size of what w has cached.
-func (w *Worker) JournalCacheBytes() int { return w.journals.items.Bytes() }
+func (w *Worker) JournalCacheBytes() int { return w.shared.journals.items.Bytes() }
 
 func TestCachedValue(t *testing.T) {
 	for _, tc := range []struct {

@@ -45,14 +45,14 @@ func (c *childCache) noteSpawn(spawn *journal.Entry) {
 	c.detached[spawn.Child] = true
 }
 
-// readChildren looks up those of the children that are not known to have finished.
-func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
+// lookUpChildren looks up those of the children that are not known to have finished.
+func (r *leased) lookUpChildren(ctx context.Context, ids []string) (err error) {
 	if len(ids) == 0 {
 		return nil
 	}
 	cache := &r.journal.children
 	if cache.log == nil {
-		cache.log = r.worker.journals.childLogOf(r.process.ID, r.journal.origin)
+		cache.log = r.shared.journals.childLogOf(r.process.ID, r.journal.origin)
 	}
 	read := cache.log.plan(ids, cache.finished, cache.detached)
 	if len(read.unknown) == 0 {
@@ -72,16 +72,16 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 	// The cancel request may not have reached this worker yet. The handler must learn of it first, or
 	// it would take the end of its children for their failure, and skip its cleanup.
 	stopped := func(child *jobs.FinishedChild) bool { return child.ByParent }
-	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found.finished)), stopped) && !r.stopRequested() {
+	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found.finished)), stopped) && !r.owner.stopRequested() {
 		err = r.readJournal(ctx, r.journal.reads+1)
 	}
 	if err != nil {
-		return handlerError(err)
+		return err
 	}
 	cache.gets, cache.listed = cache.gets+len(read.unknown), cache.listed || list
 	maps.Copy(cache.finished, found.finished)
 	cache.log.add(found.finished, cache.detached, found.untilMs)
-	r.worker.journals.keepChildLog(r.process.ID, cache.log)
+	r.shared.journals.keepChildLog(r.process.ID, cache.log)
 	return nil
 }
 
@@ -94,7 +94,7 @@ type foundChildren struct {
 // fetchChildren returns those of the children that have finished, and others if it has listed them.
 // With list, it begins with those that have finished since the last list. It reads at most maxGets
 // children singly.
-func (r *Run) fetchChildren(ctx context.Context, read childRead, list bool, maxGets int) (found foundChildren, err error) {
+func (r *leased) fetchChildren(ctx context.Context, read childRead, list bool, maxGets int) (found foundChildren, err error) {
 	if list && read.sinceMs == 0 {
 		return r.listChildren(ctx, read.unknown, 0)
 	}
@@ -109,7 +109,7 @@ func (r *Run) fetchChildren(ctx context.Context, read childRead, list bool, maxG
 		return r.listChildren(ctx, read.unknown, 0)
 	}
 	for _, id := range missing {
-		child, err := jobs.ReadChild(ctx, r.registry, &r.process, id)
+		child, err := jobs.ReadChild(ctx, r.shared.registry, &r.process, id)
 		if err != nil {
 			return found, err
 		}
@@ -122,7 +122,7 @@ func (r *Run) fetchChildren(ctx context.Context, read childRead, list bool, maxG
 
 // listChildren returns the children that have finished since a time. With 0 it reads all children, and
 // so also finds out which of ids were deleted or must not be awaited.
-func (r *Run) listChildren(ctx context.Context, ids []string, sinceMs uint64) (foundChildren, error) {
+func (r *leased) listChildren(ctx context.Context, ids []string, sinceMs uint64) (foundChildren, error) {
 	found := foundChildren{finished: make(map[string]*jobs.FinishedChild)}
 	wanted, deleted := make(map[string]bool, len(ids)), jobs.DeletedChild()
 	for _, id := range ids {
@@ -135,7 +135,7 @@ func (r *Run) listChildren(ctx context.Context, ids []string, sinceMs uint64) (f
 	pages := func(ctx context.Context, request registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		var info registry.AnswerInfo
 		request.Size = registry.MaxPageSize
-		page, err := r.registry.ListProcesses(registry.WithAnswerInfo(ctx, &info), filter, request)
+		page, err := r.shared.registry.ListProcesses(registry.WithAnswerInfo(ctx, &info), filter, request)
 		if request.Token == "" { // a child of the first page may finish before the next is read
 			found.untilMs = info.ClockMs
 		}
@@ -146,7 +146,7 @@ func (r *Run) listChildren(ctx context.Context, ids []string, sinceMs uint64) (f
 			return found, err
 		}
 		// The list also has the jobs that were merely submitted with CausedBy.
-		child, err := jobs.CheckChild(ctx, r.registry, &r.process, &record)
+		child, err := jobs.CheckChild(ctx, r.shared.registry, &r.process, &record)
 		if err != nil && wanted[record.ID] {
 			return found, err
 		}

@@ -10,7 +10,7 @@ import (
 var ownCalls = registry.CallOptions{LargeValues: true}
 
 // whileLeased returns a context that has the values of ctx, but is canceled only with the lease.
-func (r *Run) whileLeased(ctx context.Context) context.Context {
+func (r *leased) whileLeased(ctx context.Context) context.Context {
 	return registry.WithOptions(withValuesOf(r.lease.Context(), ctx), ownCalls)
 }
 

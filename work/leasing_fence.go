@@ -3,15 +3,17 @@ package work
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (r *Run) checkFence(ctx context.Context) (status registry.FenceStatus, clusterID string, err error) {
-	fences, ok := r.registry.(registry.Fences)
+func (r *leased) checkFence(ctx context.Context) (status registry.FenceStatus, clusterID string, err error) {
+	fences, ok := r.shared.registry.(registry.Fences)
 	if !ok {
-		return status, "", Code(FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences"))
+		return status, "", r.shared.code(rules.FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences"))
 	}
 	options := ownCalls
 	options.Answer = new(registry.AnswerInfo)
@@ -23,8 +25,8 @@ func (r *Run) checkFence(ctx context.Context) (status registry.FenceStatus, clus
 }
 
 // mayHaveTimedOut reports whether the cluster has to be asked about the job's total timeout.
-func (r *Run) mayHaveTimedOut() bool {
+func (r *leased) mayHaveTimedOut() bool {
 	leftMs, limited := jobs.TimeLeftMs(&r.process, r.granted.ClaimedAtMs)
-	_, checksFences := r.registry.(registry.Fences)
-	return limited && checksFences && r.worker.clock()-r.sent >= durationOf(leftMs)
+	_, checksFences := r.shared.registry.(registry.Fences)
+	return limited && checksFences && r.shared.clock()-r.sent >= time.Duration(leftMs)*time.Millisecond
 }

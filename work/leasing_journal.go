@@ -12,11 +12,9 @@ import (
 // runJournal is an attempt's copy of the job's journal. It reads and writes the events; the rules
 // are in package journal.
 type runJournal struct {
-	// mu guards this struct and every pass, step and call of the attempt. A call holds it except
+	// mu guards this struct and every step and call of the attempt. A call holds it except
 	// during I/O, sleeps and step functions, so the methods below expect it to be held.
 	mu journalLock
-	// pass is the current run of the handler.
-	pass *pass
 
 	// entries is nil until the first call, because most jobs have no steps.
 	entries *journal.Journal
@@ -24,8 +22,6 @@ type runJournal struct {
 	bytes int
 	// origin is that of the first read, or nil if later attempts cannot use what this one learns.
 	origin *logOrigin
-	// trace is nil until the first read has succeeded.
-	trace *journal.Trace
 	// All events up to the sequence read are known, and those up to inherited come from earlier
 	// attempts. ahead has this attempt's own events beyond read.
 	read, inherited uint64
@@ -35,21 +31,15 @@ type runJournal struct {
 	reads, lastRead uint64
 	readAt          time.Time
 	writes          int
-	// reading and failing admit one reader, and one writer of a failure, at a time. Unlike a mutex,
-	// a channel lets the fake clock of testing/synctest advance.
-	reading, failing chan struct{}
-	// spawning admits one writer of pending children at a time, and tracing one of many events.
-	spawning, tracing chan struct{}
-	children          childCache
+	// reading admits one reader at a time. Unlike a mutex, a channel lets the fake clock of testing/synctest advance.
+	reading  chan struct{}
+	children childCache
 
 	// clockMs is the latest known time on the cluster's clock, learned at clockAt.
 	clockMs uint64
 	clockAt time.Time
 	// progressed is set once the attempt has recorded an entry or passed a wait that has none.
 	progressed bool
-	// backoffs is nil until the first one.
-	backoffs *jobs.Backoffs
-	permits  permitWaits
 	// reshaped lists the steps of an earlier generation that have fields which the handler lacks.
 	reshaped []string
 	// warnings counts those of each code.
@@ -90,18 +80,17 @@ func (j *runJournal) stale() bool { return len(j.ahead) > 0 && j.writes == 0 }
 
 // readJournal reads the new events, unless a read with at least this number has succeeded.
 // Concurrent callers thus share one read.
-func (r *Run) readJournal(ctx context.Context, number uint64) error {
+func (r *leased) readJournal(ctx context.Context, number uint64) error {
 	j := &r.journal
 	if j.entries == nil {
 		j.entries, j.ahead = journal.New(), make(map[uint64]bool)
-		j.reading, j.failing = make(chan struct{}, 1), make(chan struct{}, 1)
-		j.spawning, j.tracing = make(chan struct{}, 1), make(chan struct{}, 1)
+		j.reading = make(chan struct{}, 1)
 		j.children.finished = make(map[string]*jobs.FinishedChild)
 		j.observeClock(r.granted.ClaimedAtMs)
 		// The claim stands in for the first read, unless a watch would know more by now.
-		if r.emptyLog && r.worker.clock()-r.began < watchDelay && len(journal.MissingEventTypes(&r.process)) == 0 {
+		if r.emptyLog && r.shared.clock()-r.began < watchDelay && len(journal.MissingEventTypes(&r.process)) == 0 {
 			j.reads, j.lastRead, j.readAt = 1, 1, time.Now()
-			r.loadTrace()
+			r.owner.journalLoaded()
 		}
 	}
 	if j.lastRead >= number {
@@ -120,11 +109,11 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info, LargeValues: true})
 		j.unlocked(func() {
 			if !first {
-				events, err = jobs.ReadEvents(ctx, r.registry, r.process.ID, after)
+				events, err = jobs.ReadEvents(ctx, r.shared.registry, r.process.ID, after)
 				return
 			}
 			// The job may come from an older version, or from another client.
-			if err = jobs.DeclareEventTypes(ctx, r.registry, &r.process); err == nil {
+			if err = jobs.DeclareEventTypes(ctx, r.shared.registry, &r.process); err == nil {
 				prefix, err = r.readPrefix(ctx, &info)
 			}
 		})
@@ -142,13 +131,13 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 }
 
 // inherit begins the journal with the events of earlier attempts.
-func (r *Run) inherit(prefix *journalPrefix) {
+func (r *leased) inherit(prefix *journalPrefix) {
 	j := &r.journal
 	if prefix.cacheable() {
 		j.origin = new(prefix.origin)
 	}
 	for i := range prefix.cancelRequests {
-		r.noteCancelRequest(&prefix.cancelRequests[i])
+		r.owner.noteCancelRequest(&prefix.cancelRequests[i])
 	}
 	for _, entry := range prefix.entries {
 		if entry.Kind == journal.KindSignal { // Add numbers it, and other attempts share it
@@ -162,8 +151,8 @@ func (r *Run) inherit(prefix *journalPrefix) {
 		j.learn(j.read + 1)
 	}
 	j.inherited = j.read
-	j.pass.notify()
-	r.loadTrace()
+	r.owner.journalChanged()
+	r.owner.journalLoaded()
 }
 
 func (j *runJournal) add(entry *journal.Entry) {
@@ -174,7 +163,7 @@ func (j *runJournal) add(entry *journal.Entry) {
 	}
 }
 
-func (r *Run) addEvents(events []registry.ProcessEvent) {
+func (r *leased) addEvents(events []registry.ProcessEvent) {
 	j := &r.journal
 	for i := range events {
 		event := &events[i]
@@ -183,11 +172,11 @@ func (r *Run) addEvents(events []registry.ProcessEvent) {
 		}
 		if event.EventType == registry.EventCancelRequested {
 			// A suspended job is woken only by events after the last one that it has read.
-			r.noteCancelRequest(event)
+			r.owner.noteCancelRequest(event)
 		}
 		if entry := journal.Parse(event); entry != nil {
 			j.add(entry)
-			j.pass.notify()
+			r.owner.journalChanged()
 		}
 	}
 }
@@ -215,7 +204,7 @@ func (j *runJournal) noteOwnEvent(sequence uint64) {
 }
 
 // keptEvents is how many events the job took over from its previous generation.
-func (r *Run) keptEvents() uint64 { return journal.LastContinue(&r.process).KeptEvents }
+func (r *leased) keptEvents() uint64 { return journal.LastContinue(&r.process).KeptEvents }
 
 // watchDelay is how long an attempt runs before its events are watched. Shorter attempts check for
 // cancellation only once, when they start.

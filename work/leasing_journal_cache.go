@@ -68,8 +68,8 @@ type journalPrefix struct {
 
 // readPrefix returns all events of the job, and reads only those that the cache lacks. ctx must store
 // the headers of responses in info.
-func (r *Run) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journalPrefix, error) {
-	cache, key := r.worker.journals, cacheKey{journalOf: r.process.ID}
+func (r *leased) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journalPrefix, error) {
+	cache, key := r.shared.journals, cacheKey{journalOf: r.process.ID}
 	// Two attempts can overlap, if one has lost its lease. Only the one that takes the prefix appends to it.
 	if item, ok := cache.items.Take(key); ok {
 		cached := item.(*journalPrefix)
@@ -85,7 +85,7 @@ func (r *Run) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journa
 	}
 	cache.forget(r.process.ID)
 	prefix := journalPrefix{bytes: cacheItemBytes}
-	for event, err := range jobs.Events(ctx, r.registry, r.process.ID, 0) {
+	for event, err := range jobs.Events(ctx, r.shared.registry, r.process.ID, 0) {
 		if err != nil {
 			return prefix, err
 		}
@@ -97,11 +97,11 @@ func (r *Run) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journa
 
 // extendPrefix adds the new events to a cached prefix, if the job's log still begins with it. It reads
 // the last event again, as a second check besides the origin.
-func (r *Run) extendPrefix(ctx context.Context, info *registry.AnswerInfo, prefix journalPrefix) (_ journalPrefix, valid bool, _ error) {
+func (r *leased) extendPrefix(ctx context.Context, info *registry.AnswerInfo, prefix journalPrefix) (_ journalPrefix, valid bool, _ error) {
 	if prefix.origin.life != r.process.Life {
 		return prefix, false, nil
 	}
-	for event, err := range jobs.Events(ctx, r.registry, r.process.ID, prefix.last.Sequence-1) {
+	for event, err := range jobs.Events(ctx, r.shared.registry, r.process.ID, prefix.last.Sequence-1) {
 		switch {
 		case err != nil:
 			return prefix, false, err
@@ -118,7 +118,7 @@ func (r *Run) extendPrefix(ctx context.Context, info *registry.AnswerInfo, prefi
 	return prefix, valid, nil
 }
 
-func (r *Run) originOf(info *registry.AnswerInfo) logOrigin {
+func (r *leased) originOf(info *registry.AnswerInfo) logOrigin {
 	return logOrigin{info.ClusterID, info.Word, r.process.Life}
 }
 

@@ -39,7 +39,7 @@ func (j *runJournal) flushDeferred() {
 }
 
 // logAfterUnlock logs a line about the job, for a caller that holds the journal's lock.
-func (r *Run) logAfterUnlock(level slog.Level, message string, args ...any) {
+func (r *leased) logAfterUnlock(level slog.Level, message string, args ...any) {
 	args = append([]any{"job", r.process.ID}, args...)
-	r.journal.mu.afterUnlock(func() { r.worker.logger.Log(context.Background(), level, message, args...) })
+	r.journal.mu.afterUnlock(func() { r.shared.logger.Log(context.Background(), level, message, args...) })
 }

@@ -36,7 +36,7 @@ type streamSender struct {
 
 // outbox has the unsent text of one attempt.
 type outbox struct {
-	run   *Run
+	run   *leased
 	texts []unsentText
 	// queued and sent count bytes of text. Dropped text counts as sent.
 	queued, sent int
@@ -59,9 +59,9 @@ func (s *streamSender) begin(writeCtx context.Context) {
 }
 
 // queueText hands text to the worker's sender. It does not block.
-func (r *Run) queueText(t registry.StreamText) {
-	w, s := r.worker, &r.worker.sender
-	if w.dryRun != nil || w.checking != nil {
+func (r *leased) queueText(t registry.StreamText) {
+	w, s := r.shared, &r.shared.sender
+	if r.onlyReplays {
 		return
 	}
 	s.mu.Lock()
@@ -113,15 +113,15 @@ func (o *outbox) take() (write registry.StreamWrite, size int) {
 }
 
 // awaitOutbox blocks while an attempt has too much unsent text.
-func (r *Run) awaitOutbox() error {
+func (r *leased) awaitOutbox() error {
 	r.flushText(registry.MaxStreamWriteBytes)
 	return r.lease.Err()
 }
 
 // flushText returns once all but the last except bytes of the text so far are stored, or the lease is
 // lost.
-func (r *Run) flushText(except int) {
-	o, s := r.outbox.Load(), &r.worker.sender
+func (r *leased) flushText(except int) {
+	o, s := r.outbox.Load(), &r.shared.sender
 	if o == nil {
 		return
 	}
@@ -142,7 +142,7 @@ func (r *Run) flushText(except int) {
 }
 
 // sendText runs until no job has text left.
-func (w *Worker) sendText(ctx context.Context, flush <-chan struct{}) {
+func (w *shared) sendText(ctx context.Context, flush <-chan struct{}) {
 	for {
 		gathered := time.NewTimer(gatherTime)
 		outboxes, writes, more := w.sender.take()
@@ -194,9 +194,9 @@ func (s *streamSender) acknowledge(outboxes []*outbox, writes []registry.StreamW
 }
 
 // writeStreams repeats a call until it has a result, or all its leases are lost.
-func (w *Worker) writeStreams(writeCtx context.Context, outboxes []*outbox, writes []registry.StreamWrite) {
+func (w *shared) writeStreams(writeCtx context.Context, outboxes []*outbox, writes []registry.StreamWrite) {
 	for tries := 1; ; tries++ {
-		var runs []*Run
+		var runs []*leased
 		var leased []registry.StreamWrite
 		for i, o := range outboxes {
 			if o.run.lease.Err() == nil {
@@ -207,7 +207,7 @@ func (w *Worker) writeStreams(writeCtx context.Context, outboxes []*outbox, writ
 			return
 		}
 		ctx, cancel := context.WithTimeout(writeCtx, sendTimeout)
-		streams, err := streamsOf(ctx, w.registry)
+		streams, err := asStreams(w.registry)
 		var rejected []error
 		if err == nil {
 			rejected, err = streams.WriteStreams(ctx, leased)
@@ -234,12 +234,20 @@ func (w *Worker) writeStreams(writeCtx context.Context, outboxes []*outbox, writ
 
 // warnOfDroppedText logs an error once per job kind. A job that is no longer this attempt's is reported
 // when the attempt ends.
-func (r *Run) warnOfDroppedText(err error) {
+func (r *leased) warnOfDroppedText(err error) {
 	switch code := registry.CodeOf(err); code {
 	case 0, registry.CodeFenced, registry.CodeTerminal, registry.CodeNotFound:
 	default:
-		if _, warned := r.worker.warned.LoadOrStore([2]string{code.String(), r.Kind()}, true); !warned {
-			r.worker.logger.Warn("dropped the text of an output stream", "job", r.ID(), "kind", r.Kind(), "error", err)
+		if _, warned := r.shared.warned.LoadOrStore([2]string{code.String(), r.Kind()}, true); !warned {
+			r.shared.logger.Warn("dropped the text of an output stream", "job", r.ID(), "kind", r.Kind(), "error", err)
 		}
 	}
+}
+
+// asStreams returns an error if the registry has no streams.
+func asStreams(r registry.Registry) (registry.Streams, error) {
+	if streams, ok := r.(registry.Streams); ok {
+		return streams, nil
+	}
+	return nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the registry does not implement registry.Streams")
 }

@@ -23,8 +23,8 @@ func (m *meter) settlement() journal.Settlement {
 }
 
 // acquirePermits always waits for the response, since the permits may be granted whatever becomes of ctx.
-func (r *Run) acquirePermits(ctx context.Context, requests []registry.PermitRequest) (statuses []registry.PermitStatus, err error) {
-	permits, ok := r.registry.(registry.Permits)
+func (r *leased) acquirePermits(ctx context.Context, requests []registry.PermitRequest) (statuses []registry.PermitStatus, err error) {
+	permits, ok := r.shared.registry.(registry.Permits)
 	if !ok {
 		return nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Permits")
 	}
@@ -42,10 +42,16 @@ func (r *Run) acquirePermits(ctx context.Context, requests []registry.PermitRequ
 }
 
 // release ignores errors, because the end of the lease settles the permit at its estimate.
-func (r *Run) release(ctx context.Context, m *meter, settlement journal.Settlement) {
+func (r *leased) release(ctx context.Context, m *meter, settlement journal.Settlement) {
 	m.settled = true
 	if settlement.Run == 0 {
-		settlement.Run = r.journal.permits.nextRun()
+		settlement.Run = r.nextPermitRun()
 	}
-	_ = r.record(ctx, journal.Release(journal.Path(m.Path), r.granted.FencingToken, settlement))
+	_ = r.append(ctx, journal.Release(journal.Path(m.Path), r.granted.FencingToken, settlement))
+}
+
+// nextPermitRun numbers a request or a release.
+func (r *leased) nextPermitRun() uint64 {
+	r.lastPermitRun++
+	return r.lastPermitRun
 }

@@ -24,8 +24,8 @@ func readValue(ctx context.Context, r registry.Registry, at registry.ValueLocati
 }
 
 // transfer repeats an upload or download while the store is unavailable. The attempt yields if it
-// can, and the error is then ErrWaiting. Otherwise it keeps its lease, so that its step does not run again.
-func (r *Run) transfer(ctx context.Context, move func(context.Context) error) error {
+// can, and the error is then errWaiting. Otherwise it keeps its lease, so that its step does not run again.
+func (r *leased) transfer(ctx context.Context, move func(context.Context) error) error {
 	began, stalled := time.Now(), false
 	defer func() {
 		if stalled {
@@ -36,11 +36,11 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 		if registry.CodeOf(err) != registry.CodeOverloaded {
 			return r.yielded.Load()
 		}
-		if !stalled && r.keepsLease() {
+		if !stalled && r.owner.keepsLease() {
 			stalled = true
 			r.slots.AddStalled(r.Kind(), 1)
 		}
-		return r.vacateSlot(began)
+		return r.owner.vacateSlot(began)
 	}
 	// The client retries for a long time before it returns an error.
 	ctx = retry.WithVeto(r.whileLeased(ctx), yields)
@@ -49,14 +49,14 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 		if err == nil {
 			r.transferred.Store(true)
 		}
-		if !retry.Transient(err) || r.stopsWaiting() {
+		if !retry.Transient(err) || r.owner.stopsWaiting() {
 			return err
 		}
 		if tries == 1 {
-			r.worker.logger.Warn("failed to transfer a large value; will retry", "job", r.ID(), "error", err)
+			r.shared.logger.Warn("failed to transfer a large value; will retry", "job", r.ID(), "error", err)
 		}
 		if yields(err) {
-			return ErrWaiting
+			return errWaiting
 		}
 		if !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
 			return err
@@ -65,44 +65,44 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 }
 
 // upload is [jobs.WithUpload] for an attempt.
-func (r *Run) upload(ctx context.Context, value registry.JSON, write func(registry.LargeValue) error) error {
+func (r *leased) upload(ctx context.Context, value registry.JSON, write func(registry.LargeValue) error) error {
 	put := func() (large registry.LargeValue, err error) {
-		if r.attempt > 1 {
-			if large, found := r.worker.uploads.take(r.ID(), value); found {
+		if r.number > 1 {
+			if large, found := r.shared.uploads.take(r.ID(), value); found {
 				return large, nil
 			}
 		}
 		err = r.transfer(ctx, func(ctx context.Context) (err error) {
-			large, err = jobs.StoreValue(ctx, r.registry, value)
+			large, err = jobs.StoreValue(ctx, r.shared.registry, value)
 			return err
 		})
 		return large, err
 	}
 	return jobs.WithUpload(put, func(large registry.LargeValue) error {
 		err := write(large)
-		if err == ErrWaiting {
-			r.worker.uploads.keep(r.ID(), value, large)
+		if err == errWaiting {
+			r.shared.uploads.keep(r.ID(), value, large)
 		}
 		return err
 	})
 }
 
 // download returns a large value. An error must end the attempt, since it is not the handler's.
-func (r *Run) download(at registry.ValueLocation) (value registry.JSON, err error) {
+func (r *leased) download(at registry.ValueLocation) (value registry.JSON, err error) {
 	err = r.transfer(r.lease.Context(), func(ctx context.Context) (err error) {
-		value, err = readValue(ctx, r.registry, at)
+		value, err = readValue(ctx, r.shared.registry, at)
 		return err
 	})
 	r.downloadedBytes.Add(int64(len(value)))
 	r.reclaimSlot()
-	if err != nil && err != ErrWaiting && !retry.Transient(err) {
-		err = Code(FailureValueLost, fmt.Errorf("cannot read a large value: %w", err))
+	if err != nil && err != errWaiting && !retry.Transient(err) {
+		err = r.shared.code(rules.FailureValueLost, fmt.Errorf("cannot read a large value: %w", err))
 	}
 	return value, err
 }
 
 // inputOf returns the input of the attempt's job, or of the job whose failure that handles.
-func (r *Run) inputOf(job *registry.ProcessRecord) (registry.JSON, error) {
+func (r *leased) inputOf(job *registry.ProcessRecord) (registry.JSON, error) {
 	if job.LargeInput == nil {
 		return journal.Input(job.Input), nil
 	}
@@ -112,8 +112,8 @@ func (r *Run) inputOf(job *registry.ProcessRecord) (registry.JSON, error) {
 }
 
 // finishWithLargeResult completes the job, and releases its lease.
-func (r *Run) finishWithLargeResult(ctx context.Context, large registry.LargeValue) error {
-	finisher, ok := r.registry.(registry.Finisher)
+func (r *leased) finishWithLargeResult(ctx context.Context, large registry.LargeValue) error {
+	finisher, ok := r.shared.registry.(registry.Finisher)
 	if !ok {
 		return registry.Errorf(registry.CodeTooLarge, registry.Fields{}, "a large result needs a registry that implements registry.Finisher")
 	}

@@ -7,9 +7,9 @@ import (
 )
 
 // warnOnce logs a problem of the handler's code once per worker and job kind. It expects the journal's lock.
-func (r *Run) warnOnce(message, step string) {
+func (r *leased) warnOnce(message, step string) {
 	kind := r.process.Identity.Kind
-	if _, warned := r.worker.warned.LoadOrStore([2]string{message, kind}, true); !warned {
+	if _, warned := r.shared.warned.LoadOrStore([2]string{message, kind}, true); !warned {
 		r.logAfterUnlock(slog.LevelWarn, message, "kind", kind, "step", step)
 	}
 }
@@ -18,7 +18,7 @@ func (r *Run) warnOnce(message, step string) {
 const maxWarnings = 5
 
 // warn logs a problem of the handler's code, and shows it on the job. It expects the journal's lock.
-func (r *Run) warn(code, message string) {
+func (r *leased) warn(code, message string) {
 	j := &r.journal
 	if j.warnings == nil {
 		j.warnings = make(map[string]int)
@@ -31,8 +31,8 @@ func (r *Run) warn(code, message string) {
 }
 
 // recordWarning ignores errors, since a warning is no reason to lose a result.
-func (r *Run) recordWarning(code, message string) {
-	if err := r.record(r.lease.Context(), journal.Warning(code, message)); err != nil {
+func (r *leased) recordWarning(code, message string) {
+	if err := r.append(r.lease.Context(), journal.Warning(code, message)); err != nil {
 		r.logAfterUnlock(slog.LevelDebug, "failed to record job warning", "error", err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (r *Run) appendSome(ctx context.Context, writes []journal.Write) (int, error) {
-	batches, ok := r.registry.(registry.Batches)
+func (r *leased) appendSome(ctx context.Context, writes []journal.Write) (int, error) {
+	batches, ok := r.shared.registry.(registry.Batches)
 	if !ok {
 		return 0, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Batches")
 	}
@@ -51,7 +51,7 @@ func (r *Run) appendSome(ctx context.Context, writes []journal.Write) (int, erro
 	return len(appends), nil
 }
 
-func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
+func (r *leased) append(ctx context.Context, entry *journal.Entry) error {
 	var stored registry.AppendedEvent
 	err := r.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
 		var request registry.ProcessEventAppendRequest
@@ -95,7 +95,7 @@ func needsUpload(w journal.Write) bool {
 
 // storeWrite calls store, after moving the value of a write to the value store if it needs that. It
 // expects the journal's lock, and releases it meanwhile.
-func (r *Run) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
+func (r *leased) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
 	j, value := &r.journal, w.Entry.Value
 	spawn := j.entries.Start(w.Entry.Path)
 	j.writes++

@@ -3,13 +3,8 @@ package work
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strconv"
-	"sync"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
@@ -33,57 +28,18 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 	if limit < 1 {
 		return nil, Fail(FailureInvalidStep, fmt.Errorf("map %q has the limit %d: give at least 1", name, limit))
 	}
-	if run.inWorkflow() {
-		return workflowMap(ctx, run, name, items, limit, fn)
-	}
-	results, errs := make([]R, len(items)), make([]error, len(items))
-	outer := Scope(ctx, name)
-	slots := run.openSlots(outer, limit)
-	defer slots.close()
-	var running sync.WaitGroup
-	for i, item := range items {
-		inner := scopeOf(Scope(outer, strconv.Itoa(i)))
-		if inner.item = slots.acquire(); inner.item == nil {
-			break
-		}
-		ctx := context.WithValue(outer, scopeKey{}, inner)
-		if errs[i] = run.mayProceedIn(ctx); errs[i] != nil {
-			slots.release(inner.item, errs[i])
-			break
-		}
-		running.Go(func() {
-			errs[i] = errGoexit // stays only if fn does not return
-			defer func() {
-				if panicked := recover(); panicked != nil {
-					errs[i] = panicError(panicked)
-				}
-				slots.release(inner.item, errs[i])
-			}()
-			results[i], errs[i] = fn(ctx, item)
-			probeError(errs[i])
-			if errs[i] == nil || len(stepErrorPaths(errs[i])) > 0 {
-				slots.step.pass.joinLines(inner.path)
-			}
-		})
-	}
-	running.Wait()
-	all := errors.Join(errs...)
-	if all == nil {
-		return results, nil
-	}
-	// The handler must not react to a failure before all items have run.
-	if errors.Is(all, ErrWaiting) {
-		run.logIgnored(all)
-		return results, ErrWaiting
-	}
-	if stop := run.mayProceedIn(outer); stop != nil {
-		return results, stop
-	}
-	first := firstError(errs)
-	if len(stepErrorPaths(first)) == 0 {
-		return results, first
-	}
-	// The mark precedes those of inner maps, because the list may be cut.
-	mark := slots.scope.Child(journal.MapMark)
-	return results, &mapError{first, slices.Insert(stepErrorPaths(all), 0, mark)}
+	results := make([]R, len(items))
+	return results, run.attempt.engine.runMap(ctx, name, len(items), limit, func(i int) mapCall {
+		item := items[i]
+		return mapCall{item: item, run: func(ctx context.Context) (err error) {
+			results[i], err = fn(ctx, item)
+			return err
+		}}
+	})
+}
+
+// mapCall is the call of a map's function for one item.
+type mapCall struct {
+	item any
+	run  func(context.Context) error
 }

@@ -48,7 +48,7 @@ type workerOptions struct {
 	logger        *slog.Logger
 	observe       func(Settled)
 	middleware    []Middleware
-	// journalCacheBytes is the limit of Worker.journals.
+	// journalCacheBytes is the limit of the journal cache.
 	journalCacheBytes int
 
 	// clock measures how long leases are trusted. The worker stops when lifetime is canceled.

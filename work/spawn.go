@@ -1,14 +1,10 @@
 package work
 
 import (
-	"cmp"
 	"context"
-	"fmt"
+	"reflect"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
-	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // Spawn starts a child job, and returns a future for its result. Like a step, the child has a name
@@ -33,56 +29,10 @@ import (
 //	}
 //	hits, err := work.All(ctx, searches...)
 func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, opts ...Option) *Future[T] {
-	if run.inWorkflow() {
-		return workflowSpawn[T](ctx, run, name, kind, input, opts)
+	if err := present(ctx, "run", run); err != nil {
+		return failedFuture[T](err)
 	}
-	ctx = unwatched(ctx)
-	f := new(Future[T])
-	f.check = func(c *call) progress { return c.childProgress(f.child.Child) }
-	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		for {
-			if err := c.refresh(ctx, f.check(c).Condition); err != nil {
-				return nil, err
-			}
-			if child := c.run.journal.children.finished[f.child.Child]; child != nil {
-				return child.Outcome(f.path, f.child), nil
-			}
-			if err := c.awaitEvent(ctx, c.waitFor(ctx, f.check)); err != nil {
-				return nil, err
-			}
-		}
-	}
-	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) (T, error) {
-		value, err := c.childResult(ctx, f.child, outcome)
-		if err != nil {
-			var none T
-			return none, err
-		}
-		return decodeReceived[T](c, f.child.Path, &journal.Entry{Name: f.child.Path.String(), Sequence: f.child.Sequence, Value: value})
-	}
-	var child registry.ProcessRegistration
-	var invalid error
-	var altered *valuecheck.Alteration
-	if run != nil { // an input's MarshalJSON is the handler's code, so it runs without the lock
-		child, invalid = run.newChild(kind, input, opts)
-		if invalid == nil {
-			altered = run.alterationOfChild(kind, input)
-		}
-	}
-	f.verify = func(c *call, outcome *journal.Entry) error {
-		if outcome != nil && !rules.Strict(&run.process) {
-			return nil // 0.3.0 has let a job use the result of a child whose kind was renamed since
-		}
-		return c.checkChildKind(f.path, kind)
-	}
-	f.create(ctx, run, name, journal.KindSpawn, func(c *call) error {
-		if c.replay.Start(f.path) != nil {
-			return nil
-		}
-		rejected := c.tolerate(fmt.Sprintf("the input of child %q", f.path), altered)
-		return c.spawn(ctx, &f.future, child, cmp.Or(invalid, rejected))
-	})
-	return f
+	return &Future[T]{run.attempt.engine.spawn(ctx, name, kind, input, opts, reflect.TypeFor[T]())}
 }
 
 // Detached makes a child of [Spawn] the root of a tree of its own. It keeps running when its parent

@@ -336,7 +336,7 @@ func TestDecoding_ThatGeneratesAValue(t *testing.T) {
 		func(ctx context.Context, run *Run) (numbered, error) { return WaitFor[numbered](ctx, run, "go") },
 	} {
 		handler := func(ctx context.Context, run *Run, _ any) (any, error) {
-			if err := Signal(ctx, run.registry, run.ID(), "go", struct{}{}); err != nil {
+			if err := Signal(ctx, run.attempt.worker.registry, run.ID(), "go", struct{}{}); err != nil {
 				return nil, err
 			}
 			return receive(ctx, run)

@@ -40,10 +40,10 @@ func Scope(ctx context.Context, name string) context.Context {
 // a job that has a [HandlerVersion] fails with [FailureInvalidStep] instead.
 func IdempotencyKey(ctx context.Context) string {
 	s := scopeOf(ctx)
-	if s.step == nil || s.step.parent == nil || s.step.counted || inspectStack().steps > s.step.depth {
+	if s.step == nil || s.step.depth == 0 || s.step.counted || inspectStack().steps > s.step.depth {
 		panic("work.IdempotencyKey needs the context that work.Do passes to the innermost step's function")
 	}
 	s.step.checkKeyIsCurrent()
-	id, epoch := rules.KeyScope(&s.step.pass.run.process)
+	id, epoch := rules.KeyScope(&s.step.handler.attempt.process)
 	return journal.IdempotencyKey(id, epoch, s.path+s.step.keySuffix)
 }

@@ -30,18 +30,13 @@ import (
 //
 // Outside the steps of a workflow, the writer never blocks, and only the workflow's branches may use it.
 func Stream(ctx context.Context, run *Run, name string) io.Writer {
-	if run.isWorkflowCode(ctx) {
-		return &turnWriter{host: run.workflow, name: name}
+	if err := present(ctx, "run", run); err != nil {
+		return failedWriter{err}
 	}
-	w := &streamWriter{ctx: ctx, run: run, name: name, err: present(ctx, "run", run)}
-	if w.err == nil {
-		run.journal.mu.Lock()
-		defer run.journal.mu.Unlock()
-		if w.step = scopeOf(ctx).step; w.step == nil || w.step.pass.run != run {
-			w.step = &run.journal.pass.root
-		}
+	if step := run.attempt.stepOf(ctx); step != nil {
+		return &streamWriter{step: step, name: name}
 	}
-	return w
+	return run.attempt.engine.stream(ctx, name)
 }
 
 // Follow yields the chunks of a job's output stream, from a cursor or from the start if that is empty,
@@ -90,11 +85,10 @@ func isClosed(r registry.Registry) bool {
 }
 
 func streamsOf(ctx context.Context, r registry.Registry) (registry.Streams, error) {
-	streams, ok := r.(registry.Streams)
-	if err := present(ctx, "registry", r); err != nil || ok {
-		return streams, err
+	if err := present(ctx, "registry", r); err != nil {
+		return nil, err
 	}
-	return nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the registry does not implement registry.Streams")
+	return asStreams(r)
 }
 
 // StreamToken returns a token with which a browser can follow one stream of a job, as server-sent events,

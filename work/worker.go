@@ -43,25 +43,11 @@ type Worker struct {
 	misuse    error
 	schedules []*jobs.Schedule
 	sweeper   sweeper
-	sender    streamSender
-	uploads   unusedUploads
-	journals  journalCache
-
-	delays     replayDelays
-	removed    *removedCalls
-	goroutines goroutineCensus
-	// suspended has the provisional suspensions that are not confirmed yet, by the job's ID.
-	suspended sync.Map
-	// runningOn has the handlers of suspended jobs that have not returned, by the job's ID.
-	runningOn sync.Map
+	shared    shared
+	engineState
 
 	// workflowPause is set when the cluster has rejected a claim because of its workflows.
 	workflowPause atomic.Pointer[claimPause]
-
-	// warned has the warnings about handlers that have been logged.
-	warned sync.Map
-	// warnedFull is when the worker last logged that the cluster's state is full.
-	warnedFull atomic.Pointer[time.Time]
 
 	// hung counts the hung handlers, and reportDue gets a value when that has changed.
 	hung      atomic.Int32
@@ -70,7 +56,7 @@ type Worker struct {
 	mu      sync.Mutex
 	running bool
 	// runs holds the attempts in flight.
-	runs map[*Run]struct{}
+	runs map[*attempt]struct{}
 	// orphans holds the owner_bound jobs that this worker started and lost, and has not yet been
 	// able to abandon.
 	orphans map[string]registry.LeaseOwnerIdentity
@@ -86,14 +72,12 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	}
 	w := &Worker{
 		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), versions: make(map[string]uint32), misuse: misuse,
-		checkable: make(map[string]bool), workflows: make(map[string]*workflowHandler), removed: new(removedCalls),
-		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
+		checkable: make(map[string]bool), workflows: make(map[string]*workflowHandler),
+		runs: make(map[*attempt]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
 	}
 	w.sweeper.worker = w
-	w.journals = newJournalCache(w.journalCacheBytes)
-	var err error
-	w.delays, err = replayDelaysFromEnvironment()
-	w.misuse = cmp.Or(w.misuse, err)
+	w.shared = shared{registry: r, logger: w.logger, clock: w.clock, code: Code, journals: newJournalCache(w.journalCacheBytes)}
+	w.misuse = cmp.Or(w.misuse, w.initEngines())
 	return w
 }
 
@@ -120,11 +104,11 @@ func decodingInput[In, Out any](fn func(ctx context.Context, run *Run, in In) (O
 		return nil
 	}
 	return func(ctx context.Context, run *Run) (any, error) {
-		text, err := run.inputOf(&run.process)
+		text, err := run.attempt.inputOf(&run.attempt.process)
 		if err != nil {
 			return nil, err
 		}
-		in, err := decodeInput[In](run, text)
+		in, err := decodeInput[In](&run.attempt, text)
 		if err != nil {
 			return nil, err
 		}
@@ -208,7 +192,7 @@ func (w *Worker) run(ctx context.Context) error {
 	// Attempts in flight may write until the drain is over.
 	writeCtx, cancelWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelWrites()
-	w.sender.begin(writeCtx)
+	w.shared.sender.begin(writeCtx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.lifetime, cancel)()
@@ -221,7 +205,7 @@ func (w *Worker) run(ctx context.Context) error {
 	cancel()
 	sweeping.Wait()
 	drainErr := w.drain(cancelWrites, &working)
-	w.awaitSuspendedHandlers()
+	w.closeEngines()
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	w.abandonOrphans(ctx)

@@ -21,14 +21,14 @@ func (o *workerOptions) logEnvironment() {
 }
 
 // reportToChaos reports an event of the attempt to `holdfast break`, if that started this worker.
-func (r *Run) reportToChaos(event probe.Event, step string, index int) {
+func (r *attempt) reportToChaos(event probe.Event, step string, index int) {
 	if chaosURL := r.worker.chaosURL; chaosURL != "" {
 		probe.Send(chaosURL, probe.Report{Event: event, Job: r.granted.ProcessID, FencingToken: r.granted.FencingToken, Name: step, Index: index})
 	}
 }
 
 // reportHandlerToChaos reports the start of the handler, and returns a function that reports its return.
-func (r *Run) reportHandlerToChaos() (returned func()) {
+func (r *attempt) reportHandlerToChaos() (returned func()) {
 	r.reportToChaos(probe.HandlerBegan, "", 0)
 	lease := r.lease.Context()
 	stop := context.AfterFunc(lease, func() {

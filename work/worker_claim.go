@@ -152,12 +152,12 @@ func (w *Worker) claimRequest(plan slots.Plan, kinds []string) registry.ClaimNex
 // runInSlot starts an attempt, which frees its slot and then its lease, and then calls done.
 func (w *Worker) runInSlot(ctx, writeCtx context.Context, table *slots.Table, job slots.Job, done func()) {
 	growStack()
-	run := w.newRun(job.ClaimedProcess, job.Answered)
+	run := w.newAttempt(job.ClaimedProcess, job.Answered)
 	run.slots = table
 	run.slot.Began = table.Clock()
 	run.slot.Repeatable = run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1
-	a := &attempt{run: run, ctx: ctx, writeCtx: writeCtx, done: done}
-	a.begin(job.Sent)
+	s := &stages{attempt: run, ctx: ctx, writeCtx: writeCtx, done: done}
+	s.begin(job.Sent)
 }
 
 // releaseUnstarted returns prefetched jobs to the queue, without counting their attempts.

@@ -19,7 +19,7 @@ const unblockTimeout = time.Second
 func sorted(ids []string) []string { return slices.Sorted(slices.Values(ids)) }
 
 // recordDrained adds an attempt to Drained if the drain interrupted it.
-func (w *Worker) recordDrained(run *Run, outcome Outcome) {
+func (w *Worker) recordDrained(run *attempt, outcome Outcome) {
 	run.mu.Lock()
 	draining := run.draining
 	run.mu.Unlock()
@@ -90,13 +90,13 @@ func (w *Worker) closeLeases() {
 
 // inApplication reports whether the attempt is waiting for its handler, or for a hook or observer
 // that gets its outcome.
-func (r *Run) inApplication() bool {
+func (r *attempt) inApplication() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.over != nil && !hasHappened(r.over) || r.reporting.Load()
 }
 
-func (w *Worker) activeRuns() []*Run {
+func (w *Worker) activeRuns() []*attempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Collect(maps.Keys(w.runs))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
 // HandleWorkflow registers fn as the workflow for jobs of the given kind. A workflow is a handler whose
@@ -27,7 +28,7 @@ import (
 func HandleWorkflow[In, Out any](w *Worker, kind string, fn func(ctx context.Context, run *Run, in In) (Out, error), opts ...HandlerOption) {
 	version, _, err := declaredOptions(kind, opts)
 	main := func(ctx context.Context, run *Run, text registry.JSON) (any, error) {
-		in, err := decodeInput[In](run, bytes.Clone(text))
+		in, err := decodeInput[In](&run.attempt, bytes.Clone(text))
 		if err != nil {
 			return nil, err
 		}
@@ -50,7 +51,7 @@ func HandleWorkflow[In, Out any](w *Worker, kind string, fn func(ctx context.Con
 // To stop a branch, cancel its context. The job finishes only when all its branches have returned. Outside
 // a workflow, the job fails with [FailureInvalidStep].
 func Go[T any](ctx context.Context, run *Run, fn func(ctx context.Context) (T, error)) *Future[T] {
-	w, err := run.enterWorkflow(ctx)
+	w, err := enterWorkflow(ctx, run)
 	if err != nil {
 		return failedFuture[T](err)
 	}
@@ -59,7 +60,7 @@ func Go[T any](ctx context.Context, run *Run, fn func(ctx context.Context) (T, e
 		value, err = fn(ctx)
 		return err
 	})
-	return workflowFuture(run, branch, func() (T, error) { return value, branch.Err })
+	return &Future[T]{newWorkflowFuture(run.attempt.engine, branch, func() (any, error) { return value, branch.Err })}
 }
 
 // WithTimeout is the durable [context.WithTimeout] of a workflow. It counts from [Run.Now], also while the
@@ -70,7 +71,7 @@ func Go[T any](ctx context.Context, run *Run, fn func(ctx context.Context) (T, e
 // The name is used once among the timeouts of its scope. Outside a workflow, the job fails with
 // [FailureInvalidStep].
 func WithTimeout(ctx context.Context, run *Run, name string, d time.Duration) (context.Context, context.CancelFunc) {
-	w, err := run.enterWorkflow(ctx)
+	w, err := enterWorkflow(ctx, run)
 	if err != nil {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(err)
@@ -79,13 +80,22 @@ func WithTimeout(ctx context.Context, run *Run, name string, d time.Duration) (c
 	return w.WithTimeout(ctx, scopeOf(ctx).path.Child(name), d)
 }
 
+// enterWorkflow begins a call that plain jobs do not have.
+func enterWorkflow(ctx context.Context, run *Run) (*workflow.Workflow, error) {
+	if err := present(ctx, "run", run); err != nil {
+		return nil, err
+	}
+	return run.attempt.engine.enterWorkflow(ctx)
+}
+
 // Now returns a time that is the same in every replay of a workflow: the cluster's time of its latest
 // input, such as the result of a step, or of the job's first start. It panics outside a workflow.
 func (r *Run) Now() time.Time {
-	if r.workflow == nil {
+	w := r.attempt.engine.currentWorkflow()
+	if w == nil {
 		panic("Run.Now needs work.HandleWorkflow: in a plain handler, read the clock in a step")
 	}
-	return timeOf(r.workflow.Workflow().NowMs())
+	return timeOf(w.NowMs())
 }
 
 // StepInput records a hash of the values that a step's function has captured. A replay of a workflow that

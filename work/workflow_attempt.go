@@ -21,11 +21,15 @@ type workflowHandler struct {
 	version uint32
 }
 
-// runWorkflow takes the place of a plain handler's passes.
-func (w *Worker) runWorkflow(run *Run) (output registry.ProcessAwaitOutput, err error) {
-	ctx, cancel := context.WithCancelCause(run.lease.Context())
+func (h *workflowHost) runHandler(output *registry.ProcessAwaitOutput, err *error) {
+	*err = errGoexit // stays only if middleware does not return
+	*output, *err = h.runWorkflow()
+}
+
+func (h *workflowHost) runWorkflow() (output registry.ProcessAwaitOutput, err error) {
+	ctx, cancel := context.WithCancelCause(h.attempt.lease.Context())
 	defer cancel(nil)
-	h := &workflowHost{run: run, ctx: ctx, textSources: make(map[registry.StreamText]bool)}
+	h.ctx, h.cancel = ctx, cancel
 	defer func() {
 		if panicked := recover(); panicked != nil {
 			err = panicError(panicked)
@@ -33,14 +37,14 @@ func (w *Worker) runWorkflow(run *Run) (output registry.ProcessAwaitOutput, err 
 		h.finish(err)
 		h.reportReplay(err)
 	}()
-	if err := h.begin(cancel); err != nil {
+	if err := h.begin(); err != nil {
 		return output, err
 	}
-	err = w.throughMiddleware(ctx, run, h.runEngine)
+	err = h.attempt.worker.throughMiddleware(ctx, h.attempt.public, h.runLoop)
 	// Middleware can replace only the error of the workflow's own function.
 	switch err = cmp.Or(h.halted, h.interruption(), err); err {
 	case nil:
-		return h.pass.checkedSuccess(h.ending.Value)
+		return h.checkedSuccess(h.ending.Value)
 	case ErrContinueAsNew:
 		if h.ending.NextInput != nil {
 			return output, nil
@@ -49,18 +53,18 @@ func (w *Worker) runWorkflow(run *Run) (output registry.ProcessAwaitOutput, err 
 	return output, err
 }
 
-// runEngine runs the attempt only once, even if middleware calls it again.
-func (h *workflowHost) runEngine(ctx context.Context) error {
-	h.engine.Lock()
-	defer h.engine.Unlock()
+// runLoop runs the loop only once, even if middleware calls it again.
+func (h *workflowHost) runLoop(ctx context.Context) error {
+	h.once.Lock()
+	defer h.once.Unlock()
 	if !h.hasRun {
 		h.hasRun = true
-		h.Verifies = jobs.Verifies(ctx)
+		h.loop.Verifies = jobs.Verifies(ctx)
 		defer h.haltWith(ctx)()
 		if ctx.Done() != h.ctx.Done() { // middleware may have detached it from the lease
 			defer h.haltWith(h.ctx)()
 		}
-		h.ending, h.halted = h.Run(ctx)
+		h.ending, h.halted = h.loop.Run(ctx)
 		if h.halted = handlerError(h.halted); h.halted != nil {
 			h.ending = workflow.Ending{}
 		}
@@ -69,7 +73,7 @@ func (h *workflowHost) runEngine(ctx context.Context) error {
 }
 
 func (h *workflowHost) haltWith(ctx context.Context) (stop func() bool) {
-	return context.AfterFunc(ctx, func() { h.Halt(context.Cause(ctx)) })
+	return context.AfterFunc(ctx, func() { h.loop.Halt(context.Cause(ctx)) })
 }
 
 // interruption returns what middleware sees of a workflow that is suspended, canceled or continued as new.
@@ -77,7 +81,7 @@ func (h *workflowHost) interruption() error {
 	switch {
 	case h.ending.Awaits != nil:
 		return ErrWaiting
-	case h.ending.Verdict != nil && h.Workflow().CancelReason() != nil:
+	case h.ending.Verdict != nil && h.loop.Workflow().CancelReason() != nil:
 		return ErrCancelRequested
 	case h.ending.NextInput != nil:
 		return ErrContinueAsNew
@@ -85,17 +89,16 @@ func (h *workflowHost) interruption() error {
 	return nil
 }
 
-// begin reads the input and the journal, and creates the engine's attempt.
-func (h *workflowHost) begin(cancel context.CancelCauseFunc) error {
-	run, j := h.run, &h.run.journal
+// begin reads the input and the journal, and creates the loop.
+func (h *workflowHost) begin() error {
+	run, j := h.attempt, &h.attempt.journal
 	handler := run.worker.workflows[run.Kind()]
-	h.pass = &pass{run: run, cancel: cancel}
-	h.pass.root = stepRun{pass: h.pass, ctx: h.ctx}
+	h.textSources = make(map[registry.StreamText]bool)
 	h.call = h.newCall()
-	h.pass.submitEnds = make(map[string]submitEnds)
+	h.submitEnds = make(map[string]submitEnds)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.pass = h.pass
+	run.handler = &h.handlerRun
 	if jobs.AtMostOnce(&run.process) {
 		return Fail(FailureInvalidStep, errors.New("an at-most-once job cannot run as a workflow: register a plain handler for its kind, or use work.StepOnce"))
 	}
@@ -107,39 +110,45 @@ func (h *workflowHost) begin(cancel context.CancelCauseFunc) error {
 	if err != nil {
 		return err
 	}
-	h.pass.startReplay()
+	h.startReplay()
 	h.seen = j.read
-	h.Attempt = workflow.NewAttempt(h, workflow.Config{
-		Job: &run.process, Lease: &run.granted, Journal: h.pass.replay, Inherited: j.inherited,
-		Main:    func(ctx context.Context) (any, error) { return handler.main(ctx, run, input) },
+	loop := workflow.NewAttempt(h, workflow.Config{
+		Job: &run.process, Lease: &run.granted, Journal: h.replay, Inherited: j.inherited,
+		Main:    func(ctx context.Context) (any, error) { return handler.main(ctx, run.public, input) },
 		Version: handler.version, CancelCause: ErrCancelRequested, Grace: run.worker.stopTimeout,
-		OnlyReplays: run.worker.checking != nil || run.worker.dryRun != nil,
+		OnlyReplays: run.onlyReplays,
 	})
-	run.workflow = h
-	run.start(h.noteInterrupt, false)
+	run.mu.Lock()
+	defer run.mu.Unlock()
+	h.loop = loop
+	h.deliverCause()
 	return nil
 }
 
-// noteInterrupt is called with the run's lock. Only a request to cancel the job is an input.
-func (h *workflowHost) noteInterrupt(cause error) {
-	if run := h.run; run.draining || run.ended || run.requested.Abandon != nil {
-		h.Halt(cause)
-		h.pass.cancel(cause)
+// deliverCause ends the attempt, except after a request to cancel the job, which is an input.
+func (h *workflowHost) deliverCause() {
+	run := h.attempt
+	if h.loop == nil || run.cause == nil {
+		return
 	}
-	h.Notify()
+	if run.draining || run.ended || run.requested.Abandon != nil {
+		h.loop.Halt(run.cause)
+		h.cancel(run.cause)
+	}
+	h.loop.Notify()
 }
 
 // finish leaves what the worker needs for the attempt's last write.
 func (h *workflowHost) finish(err error) {
-	run, p := h.run, h.pass
+	run := h.attempt
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
-	p.finishing, p.returned, p.nextInput = true, true, h.ending.NextInput
-	for _, ends := range p.submitEnds { // of the children that were not stored
+	h.finishing, h.returned, h.nextInput = true, true, h.ending.NextInput
+	for _, ends := range h.submitEnds { // of the children that were not stored
 		run.journal.mu.afterUnlock(func() { ends.call(Job{}, cmp.Or(err, errReturned)) })
 	}
 	if run.journal.origin != nil && (err == nil || h.ending.Verdict != nil) {
-		run.worker.journals.forget(run.ID())
+		run.shared.journals.forget(run.ID())
 	}
 	run.mu.Lock()
 	defer run.mu.Unlock()
@@ -153,21 +162,28 @@ func (h *workflowHost) finish(err error) {
 	}
 }
 
-// hasVerdict reports whether the workflow has failed for good, or was canceled. h may be nil.
-func (h *workflowHost) hasVerdict() bool { return h != nil && h.ending.Verdict != nil }
+func (h *workflowHost) handlerResult(output *registry.ProcessAwaitOutput, err error) result {
+	switch {
+	case err != nil && h.ending.Verdict != nil:
+		return h.finalResult(err)
+	case err != nil || h.attempt.parked():
+		return h.attempt.resultOf(err)
+	}
+	return h.attempt.successResult(output, leftovers{})
+}
 
-// finalResult ends the job of such a workflow. Spec 17.5.
+// finalResult ends the job of a workflow that has failed for good, or was canceled. Spec 17.5.
 func (h *workflowHost) finalResult(err error) result {
-	run, verdict := h.run, h.ending.Verdict
+	run, verdict := h.attempt, h.ending.Verdict
 	stop := run.stopRequests()
-	stop.Cancel = cmp.Or(stop.Cancel, h.Workflow().CancelReason()) // a continue can keep the cancellation without its request
+	stop.Cancel = cmp.Or(stop.Cancel, h.loop.Workflow().CancelReason()) // a continue can keep the cancellation without its request
 	end := jobs.End{Output: stop.Output(&run.process, false, nowMs())}
 	run.warnOfFailedCleanup(end.Output)
 	if end.Output == nil {
 		failure := h.FailureOf(err)
 		run.worker.addTraceback(failure, err, nil)
 		failure.Final = false // every such failure is, so only its causes can tell whether the job needs attention
-		end.Output = cmp.Or(jobs.AfterFailure(&run.process, h.Journal.Journal, failure).Output, new(journal.Failed(failure.Code, failure.Message)))
+		end.Output = cmp.Or(jobs.AfterFailure(&run.process, h.loop.Journal.Journal, failure).Output, new(journal.Failed(failure.Code, failure.Message)))
 		if note := end.TracebackNote(&run.process, failure); note != nil {
 			run.recordLastNote(note)
 		}
@@ -180,7 +196,7 @@ func (h *workflowHost) finalResult(err error) result {
 
 // reportReplay gives the end of a workflow to a deploy check or replay test. The engine has compared the calls.
 func (h *workflowHost) reportReplay(err error) {
-	check, dryRun := h.run.worker.checking, h.run.worker.dryRun
+	check, dryRun := h.attempt.worker.checking, h.attempt.worker.dryRun
 	fits := err == nil || errors.Is(err, ErrWaiting)
 	switch {
 	case check != nil && fits:
@@ -193,3 +209,17 @@ func (h *workflowHost) reportReplay(err error) {
 		dryRun.Returned(nil, h.FailureOf(err).Code, err)
 	}
 }
+
+// activity lets the attempt lend its slot once the loop runs, since no branch runs while the loop is blocked.
+func (h *workflowHost) activity() activity {
+	return activity{inCall: h.blocked > 0, needsSlot: h.loop == nil}
+}
+
+func (h *workflowHost) declaresVersion() bool { return true }
+
+// A workflow has no trace to load, and none of its code outlives a suspension.
+
+func (h *workflowHost) afterFirstRead()                           {}
+func (h *workflowHost) runsOn() bool                              { return false }
+func (h *workflowHost) noteRunningOn(<-chan struct{})             {}
+func (h *workflowHost) followSuspension(context.Context, Outcome) {}

@@ -4,86 +4,91 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
-// workflowFuture returns a future of a workflow. value is called once, when that is done.
-func workflowFuture[T any](run *Run, awaited *workflow.Future, value func() (T, error)) *Future[T] {
-	f := &Future[T]{future: future{run: run, inWorkflow: awaited}}
-	f.value = func() (T, error) {
-		result, err := value()
-		f.value = func() (T, error) { return result, err }
-		return result, err
-	}
-	return f
+// workflowFuture is the engine's state of a [Future].
+type workflowFuture struct {
+	awaited *workflow.Future
+	value   func() (any, error)
 }
 
-func failedFuture[T any](err error) *Future[T] { return &Future[T]{future: future{err: err}} }
-
-// workflowOf returns the run of the first future that belongs to a workflow, or nil.
-func workflowOf[F Awaitable](futures []F) *Run {
-	for _, f := range futures {
-		if rules.ValidatePresent("future", f) == nil && f.base().inWorkflow != nil {
-			return f.base().run
-		}
+// newWorkflowFuture calls value at most once, when awaited is done.
+func newWorkflowFuture(host engine, awaited *workflow.Future, value func() (any, error)) future {
+	f := &workflowFuture{awaited: awaited}
+	f.value = func() (any, error) {
+		result, err := value()
+		f.value = func() (any, error) { return result, err }
+		return result, err
 	}
-	return nil
+	return future{engine: host, wait: f}
+}
+
+func (h *workflowHost) await(ctx context.Context, f *future) (any, error) {
+	w, err := h.enterWorkflow(ctx)
+	if err != nil {
+		return nil, err
+	}
+	wait := f.wait.(*workflowFuture)
+	if _, err := w.Select(ctx, wait.awaited); err != nil {
+		return nil, err
+	}
+	return wait.value()
 }
 
 // enterGroup begins a call that has some futures as its members.
-func enterGroup[F Awaitable](ctx context.Context, run *Run, futures []F) (*workflow.Workflow, []*workflow.Future, error) {
-	w, err := run.enterWorkflow(ctx)
+func (h *workflowHost) enterGroup(ctx context.Context, futures []*future) (*workflow.Workflow, []*workflow.Future, error) {
+	w, err := h.enterWorkflow(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	members := make([]*workflow.Future, len(futures))
 	for i, f := range futures {
 		switch {
-		case rules.ValidatePresent("future", f) != nil || f.base().run != run && !f.base().empty:
+		case f == nil || f.engine != h && !f.empty:
 			w.Fail(Fail(FailureInvalidStep, fmt.Errorf("future %d at %s is nil, or belongs to another job", i, workflow.CallerLine())))
-		case f.base().empty:
+		case f.empty:
 			members[i] = w.Join(nil, false)
 		default:
-			members[i] = f.base().inWorkflow
+			members[i] = f.wait.(*workflowFuture).awaited
 		}
 	}
 	return w, members, nil
 }
 
-func workflowSelect(ctx context.Context, run *Run, futures []Awaitable) (Awaitable, error) {
-	w, members, err := enterGroup(ctx, run, futures)
+func (h *workflowHost) selectFirst(ctx context.Context, futures []*future) (int, error) {
+	w, members, err := h.enterGroup(ctx, futures)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	first, err := w.Select(ctx, members...)
-	if err != nil {
-		return nil, err
-	}
-	return futures[first], nil
+	return w.Select(ctx, members...)
 }
 
-func workflowJoin[T any](ctx context.Context, run *Run, futures []*Future[T], settles bool) *Future[[]T] {
-	w, members, err := enterGroup(ctx, run, futures)
-	if err != nil {
-		return failedFuture[[]T](err)
+func (h *workflowHost) join(ctx context.Context, kind journal.Group, futures []*future, collect func([]any) any) future {
+	if err := rules.ValidateContext(ctx); err != nil {
+		return future{err: err}
 	}
-	futures = slices.Clone(futures)
+	w, members, err := h.enterGroup(ctx, futures)
+	if err != nil {
+		return future{err: err}
+	}
+	settles := kind == journal.GroupSettle
 	group := w.Join(members, settles)
-	return workflowFuture(run, group, func() ([]T, error) {
-		values, errs := make([]T, len(futures)), make([]error, len(futures))
+	return newWorkflowFuture(h, group, func() (any, error) {
+		values, errs := make([]any, len(futures)), make([]error, len(futures))
 		for i, f := range futures {
 			if f.empty {
 				values[i] = f.emptyValue
 			} else if members[i].Done() {
-				values[i], errs[i] = f.value()
+				values[i], errs[i] = f.wait.(*workflowFuture).value()
 			}
 		}
 		if group.Failed() && !settles {
-			values = nil
+			return nil, errors.Join(errs...)
 		}
-		return values, errors.Join(errs...)
+		return collect(values), errors.Join(errs...)
 	})
 }

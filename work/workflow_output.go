@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"strings"
@@ -14,13 +15,22 @@ import (
 
 // This file drops the text and the log lines that a replay of a workflow would repeat. Spec 17.6.
 
-// isWorkflowCode reports whether a context is that of a workflow, and not of one of its steps.
-func (r *Run) isWorkflowCode(ctx context.Context) bool {
-	return r.inWorkflow() && ctx != nil && scopeOf(ctx).step == nil
+// silent reports whether the caller is a branch that is being replayed, or has been dropped.
+func (h *workflowHost) silent() bool { return workflow.InBranch() && h.loop.Workflow().Replaying() }
+
+func (h *workflowHost) replaying(context.Context) bool { return h.silent() }
+
+func (h *workflowHost) defersProgress(value registry.JSON) bool {
+	if !workflow.InBranch() {
+		return false
+	}
+	h.loop.Workflow().SetProgress(value)
+	return true
 }
 
-// silent reports whether the caller is a branch that is being replayed, or has been dropped.
-func (h *workflowHost) silent() bool { return workflow.InBranch() && h.Workflow().Replaying() }
+func (h *workflowHost) stream(_ context.Context, name string) io.Writer {
+	return &turnWriter{host: h, name: name}
+}
 
 // turnWriter writes the text of workflow code. It never blocks.
 type turnWriter struct {
@@ -35,19 +45,19 @@ type turnWriter struct {
 func (t *turnWriter) Write(p []byte) (int, error) {
 	h := t.host
 	misuse := rules.ValidateStreamName(t.name)
-	source := fmt.Sprint("work.attempt/", h.run.attempt)
+	source := fmt.Sprint("work.attempt/", h.attempt.number)
 	switch {
 	case h.silent():
 		return len(p), nil
 	case workflow.InBranch():
-		source = fmt.Sprint("work.turn/", h.Workflow().Turn())
+		source = fmt.Sprint("work.turn/", h.loop.Workflow().Turn())
 	case !t.lenient:
 		misuse = fmt.Errorf("stream %q is written by a step or goroutine with a writer of the workflow: call work.Stream with the context that the step's function received", t.name)
 	}
-	return len(p), h.locked(func(c *call) error {
+	return len(p), h.locked(func(*baseCall) error {
 		if misuse != nil {
-			h.Halt(c.failSteps(Fail(FailureInvalidStep, misuse)))
-			return c.stop
+			h.loop.Halt(h.failSteps(Fail(FailureInvalidStep, misuse)))
+			return h.stop
 		}
 		for part := range slices.Chunk(p, maxTextBytes) {
 			data := append(t.partial, part...)
@@ -57,15 +67,15 @@ func (t *turnWriter) Write(p []byte) (int, error) {
 			isFirst := !h.textSources[text]
 			h.textSources[text] = true
 			text.Text, text.First = strings.ToValidUTF8(string(data[:whole]), "\uFFFD"), isFirst
-			h.run.queueText(text)
+			h.attempt.queueText(text)
 		}
 		return nil
 	})
 }
 
-func (h *workflowHost) logger() *slog.Logger {
+func (h *workflowHost) logger(context.Context) *slog.Logger {
 	stream := slog.NewTextHandler(&turnWriter{host: h, name: logStream, lenient: true}, nil)
-	return slog.New(turnHandler{slog.NewMultiHandler(stream, h.run.worker.logger.With("job", h.run.ID()).Handler()), h})
+	return slog.New(turnHandler{slog.NewMultiHandler(stream, h.attempt.logHandler()), h})
 }
 
 type turnHandler struct {

@@ -12,6 +12,38 @@ import (
 	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
+// do registers a step with the workflow, and blocks the calling branch until the step's outcome is stored.
+// Unless the journal has that already, the loop calls NewRun for each run of the function.
+func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
+	w, err := h.enterWorkflow(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rejectIf(w, step.name, step.invalid)
+	o := h.optionsOf(step)
+	made := &workflow.Call{Kind: journal.KindResult, Path: scopeOf(ctx).path.Child(step.name), Permit: o.permit, Transactional: o.Database != nil}
+	if o.input != nil {
+		text, err := encode("input", o.input)
+		rejectIf(w, step.name, err)
+		made.Digest = workflow.Digest(text)
+	}
+	fn := step.run
+	made.NewRun = func(execution *workflow.Execution) workflow.StepRun {
+		return h.newStep(execution, fn, o)
+	}
+	w.Make(ctx, made)
+	w.AwaitStep(made)
+	return h.resultOfCall(made, func(c *baseCall, outcome *journal.Entry) (any, error) {
+		return c.decodeResult(o.result, outcome)
+	})
+}
+
+func (h *workflowHost) optionsOf(step stepCall) *stepOptions {
+	o := step.options(&h.attempt.process)
+	o.Jitter = true
+	return o
+}
+
 var errStepReturned = fmt.Errorf("the step's function has returned: %w", context.Canceled)
 
 // workflowStep implements [workflow.StepRun].
@@ -38,10 +70,10 @@ func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) 
 			err = panicError(panicked)
 		}
 		if _, cutOff := err.(*StepError); err != nil && !cutOff {
-			s.host.Halt(err)
+			s.host.loop.Halt(err)
 		}
 	}()
-	err = s.host.locked(func(*call) (err error) {
+	err = s.host.locked(func(*baseCall) (err error) {
 		c := s.host.newCall()
 		defer c.over.Store(true)
 		entry, err = c.observeStep(ctx, s.execution.Path.String(), func() (*journal.Entry, error) { return s.runOnce(ctx, cancel, c) })
@@ -51,9 +83,9 @@ func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) 
 }
 
 // runOnce returns a *StepError if ctx has cut the run off. Any other error ends the attempt.
-func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFunc, c *call) (entry *journal.Entry, err error) {
+func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFunc, c *baseCall) (entry *journal.Entry, err error) {
 	path, fn, o := s.execution.Path, s.fn, *s.options
-	step := &stepRun{path: path, source: string(path), meter: &s.meter, keySuffix: c.replay.KeySuffix(&c.run.process, path)}
+	step := &stepFunction{depth: 1, path: path, source: string(path), meter: &s.meter, keySuffix: s.host.replay.KeySuffix(&c.attempt.process, path)}
 	fnCtx := ctx
 	if o.Database != nil || c.observed != nil { // the read of the step's row and the hooks need ctx afterwards
 		fnCtx, cancel = context.WithCancelCause(ctx)
@@ -62,14 +94,14 @@ func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFu
 		o.Database = supervisedDatabase{o.Database, s.execution}
 		step.transactional, fn = true, c.inTransaction(step, fn, o)
 	}
-	value, timedOut, returned := c.callFunction(fnCtx, func() { cancel(errStepReturned) }, step, fn, o.timeout)
+	value, timedOut, returned := c.callFunction(fnCtx, step, fn, o.timeout, func(error) { cancel(errStepReturned) })
 	switch {
 	case step.stopped:
-		return nil, c.stop
+		return nil, s.host.stop
 	case returned == nil:
 		entry, err = c.resultEntry(step, value, o)
 	case ctx.Err() != nil && context.Cause(ctx) != errStepReturned:
-		return nil, cmp.Or[error](c.run.abortReason(), &StepError{Step: path.String(), Code: FailureInterrupted, Message: context.Cause(ctx).Error()})
+		return nil, cmp.Or[error](c.attempt.abortReason(), &StepError{Step: path.String(), Code: FailureInterrupted, Message: context.Cause(ctx).Error()})
 	default:
 		entry = c.failureEntry(step, returned, timedOut, o)
 		s.notePause(returned)
@@ -97,8 +129,8 @@ func (s *workflowStep) notePause(err error) {
 }
 
 func (s *workflowStep) Settle() journal.Settlement {
-	s.host.run.journal.mu.Lock()
-	defer s.host.run.journal.mu.Unlock()
+	s.host.attempt.journal.mu.Lock()
+	defer s.host.attempt.journal.mu.Unlock()
 	s.meter.settled = true
 	settlement := s.meter.settlement()
 	settlement.Pause = s.pause
@@ -106,7 +138,7 @@ func (s *workflowStep) Settle() journal.Settlement {
 }
 
 func (s *workflowStep) FindCommitted() (entry *journal.Entry, err error) {
-	err = s.host.locked(func(c *call) error {
+	err = s.host.locked(func(c *baseCall) error {
 		result, err := c.findResult(s.host.ctx, s.options.Database, s.execution.Path)
 		if result != nil {
 			entry = &journal.Entry{Kind: journal.KindResult, Path: s.execution.Path, Value: result.Value}

@@ -181,12 +181,12 @@ func All() []Mutant {
 		},
 		{
 			Name: "failure_lost", Breaks: "a step's final failure is not recorded",
-			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
+			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `return j.exclusively(c.run.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(c.run.failing, func() error { return nil })`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
 			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop body",
-			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
+			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `c.place()`, New: `if c.place(); r.number > 1 { c.scope = c.step.path }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{

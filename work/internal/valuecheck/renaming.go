@@ -23,11 +23,11 @@ func (r *Renaming) Describe(subject string) string {
 	return fmt.Sprintf("%s has the field %q, which its type lacks, and lacks the field %q", subject, r.stored, r.declared)
 }
 
-// HasUnknownFields reports whether text has a field that T lacks. It is much cheaper than RenamingIn.
-func HasUnknownFields[T any](text registry.JSON) bool {
+// HasUnknownFields reports whether text has a field that t lacks. It is much cheaper than RenamingIn.
+func HasUnknownFields(t reflect.Type, text registry.JSON) bool {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
-	return strict.Decode(new(T)) != nil
+	return strict.Decode(reflect.New(t).Interface()) != nil
 }
 
 // RenamingIn returns the first renaming in a value, or nil. expected selects the fields that it should have.

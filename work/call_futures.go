@@ -1,0 +1,75 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+)
+
+// future is the part of a [Future] that does not depend on its type.
+type future struct {
+	// engine has created the future, and keeps its state in wait.
+	engine  engine
+	wait    any
+	childID string
+
+	// A future without an engine has failed with err, or is a group that has nothing to wait for.
+	err        error
+	empty      bool
+	emptyValue any
+}
+
+func (f *Future[T]) base() *future { return &f.future }
+
+func failedFuture[T any](err error) *Future[T] { return &Future[T]{future{err: err}} }
+
+func (f *future) await(ctx context.Context) (any, error) {
+	switch {
+	case f.engine != nil:
+		return f.engine.await(ctx, f)
+	case f.empty:
+		return f.emptyValue, nil
+	}
+	return nil, cmp.Or(f.err, present(ctx, "run", nil))
+}
+
+// membersOf returns the members of a group, which may be nil, and the first of their engines, or nil.
+func membersOf[F Awaitable](futures []F) (members []*future, first engine) {
+	members = make([]*future, len(futures))
+	for i, f := range futures {
+		if rules.ValidatePresent("future", f) == nil {
+			members[i] = f.base()
+			first = cmp.Or(first, members[i].engine)
+		}
+	}
+	return members, first
+}
+
+func checkMembers(ctx context.Context, members []*future) error {
+	for i, member := range members {
+		if err := present(ctx, fmt.Sprintf("futures[%d]", i), member); err != nil {
+			return Fail(FailureInvalidStep, err)
+		}
+	}
+	return nil
+}
+
+// groupWithoutEngine is for members that are all empty groups, or were created without a run.
+func groupWithoutEngine(ctx context.Context, members []*future) *future {
+	if err := checkMembers(ctx, members); err != nil {
+		return &future{err: err}
+	}
+	return &future{empty: !slices.ContainsFunc(members, func(member *future) bool { return !member.empty })}
+}
+
+// sliceOf returns the values of a group as a []T.
+func sliceOf[T any](values []any) any {
+	slice := make([]T, len(values))
+	for i, value := range values {
+		slice[i], _ = value.(T)
+	}
+	return slice
+}
