@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // eventWatcher is a registry that can stream events.
@@ -32,7 +33,7 @@ type eventAwaiter interface {
 // which short attempts can skip.
 func (w *Worker) followDelay() time.Duration {
 	if _, streams := w.registry.(eventWatcher); streams {
-		return min(watchDelay, w.leaseTTL/3)
+		return min(leasing.WatchDelay, w.leaseTTL/3)
 	}
 	return 0
 }
@@ -40,78 +41,78 @@ func (w *Worker) followDelay() time.Duration {
 // followRequests interrupts an attempt when a cancel or abandon request arrives, until finished is
 // closed. It polls for both at the lease renewal interval; a watch also delivers cancel requests
 // immediately.
-func (w *Worker) followRequests(ctx context.Context, run *attempt, finished <-chan struct{}) {
+func (w *Worker) followRequests(ctx context.Context, a *attempt, finished <-chan struct{}) {
 	if hasHappened(finished) {
 		return
 	}
 	interval := w.leaseTTL / 3
 	watcher, streams := w.registry.(eventWatcher)
 	awaiter, awaits := w.registry.(eventAwaiter)
-	defer run.watchLease()()
+	defer a.watchLease()()
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	watching.Go(func() { <-finished; cancel() })
 	if streams || awaits {
-		watching.Go(func() { w.watchCancelRequests(ctx, watcher, awaiter, run) })
+		watching.Go(func() { w.watchCancelRequests(ctx, watcher, awaiter, a) })
 	}
-	for wait := interval - w.longestFollowDelay(run.Kind()); retry.Sleep(ctx, wait); wait = interval {
-		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
-			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.granted.ProcessID, "error", err)
+	for wait := interval - w.longestFollowDelay(a.Kind()); retry.Sleep(ctx, wait); wait = interval {
+		if err := w.checkRequests(ctx, a); err != nil && ctx.Err() == nil {
+			w.logger.Debug("failed to check for cancel and abandon requests", "job", a.Granted.ProcessID, "error", err)
 		}
 	}
 }
 
 // watchCancelRequests keeps watching after a request, because a forced one may follow.
-func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, run *attempt) {
+func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, a *attempt) {
 	var event registry.ProcessEvent
 	next := func() (registry.ProcessEvent, error) {
-		return awaiter.AwaitEvent(ctx, run.granted.ProcessID, registry.EventCancelRequested, event.Sequence)
+		return awaiter.AwaitEvent(ctx, a.Granted.ProcessID, registry.EventCancelRequested, event.Sequence)
 	}
 	if watcher != nil {
 		watch := watcher.WatchEvents(registry.EventWatch{
-			ProcessID: run.granted.ProcessID, EventType: registry.EventCancelRequested, After: registry.EventCursor{Life: run.process.Life},
+			ProcessID: a.Granted.ProcessID, EventType: registry.EventCancelRequested, After: registry.EventCursor{Life: a.Process.Life},
 		})
 		defer watch.Close()
 		next = func() (registry.ProcessEvent, error) { return watch.Next(ctx) }
 	}
 	var err error
 	for event, err = next(); err == nil; event, err = next() {
-		run.noteCancelRequest(&event)
+		a.NoteCancelRequest(&event)
 	}
 	if ctx.Err() == nil {
-		w.logger.Debug("failed to watch for cancel requests", "job", run.granted.ProcessID, "error", err)
+		w.logger.Debug("failed to watch for cancel requests", "job", a.Granted.ProcessID, "error", err)
 	}
 }
 
-// noteCancelRequest interrupts the attempt. A forced request has already finished the job.
-func (r *attempt) noteCancelRequest(event *registry.ProcessEvent) {
-	r.interrupt(ErrCancelRequested, func() {
-		r.requested.Cancel = cmp.Or(r.requested.Cancel, cancelReason(*event))
-		r.ended = r.ended || rules.ForcedCancel(event.ProcessID, event.ReplayKey)
+// NoteCancelRequest interrupts the attempt. A forced request has already finished the job.
+func (a *attempt) NoteCancelRequest(event *registry.ProcessEvent) {
+	a.interrupt(ErrCancelRequested, func() {
+		a.requested.Cancel = cmp.Or(a.requested.Cancel, cancelReason(*event))
+		a.ended = a.ended || rules.ForcedCancel(event.ProcessID, event.ReplayKey)
 	})
 }
 
 // cleansUp reports whether the job was submitted with [CleanupTimeout].
-func (r *attempt) cleansUp() bool { return r.process.Policy.CleanupMs > 0 }
+func (a *attempt) cleansUp() bool { return a.Process.Policy.CleanupMs > 0 }
 
 // checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.
-func (w *Worker) checkRequests(ctx context.Context, run *attempt) error {
-	record, err := w.registry.GetProcess(ctx, run.granted.ProcessID)
+func (w *Worker) checkRequests(ctx context.Context, a *attempt) error {
+	record, err := w.registry.GetProcess(ctx, a.Granted.ProcessID)
 	gone := errors.Is(err, registry.ErrNotFound)
 	if err != nil && !gone {
 		return err
 	}
-	if gone || record.Status.State.Terminal() || record.Life != run.process.Life {
+	if gone || record.Status.State.Terminal() || record.Life != a.Process.Life {
 		// If this worker was paused, its lease has expired, which allowed another to finish the
 		// job. Err checks the clock, and makes ErrLeaseLost the cause in that case.
-		if run.lease.Err() == nil {
-			run.interrupt(ErrProcessEnded, func() { run.ended = true })
+		if a.Lease.Err() == nil {
+			a.interrupt(ErrProcessEnded, func() { a.ended = true })
 		}
 		return nil
 	}
-	run.noteRequests(jobs.StopOf(&record)) // a cancel request has no event if the log is full
-	if run.stopRequests().Cancel != nil {
+	a.noteRequests(jobs.StopOf(&record)) // a cancel request has no event if the log is full
+	if a.stopRequests().Cancel != nil {
 		return nil
 	}
 	// Before storage format 3, only an event shows the request. Counting spares most jobs a read of their log.
@@ -124,7 +125,7 @@ func (w *Worker) checkRequests(ctx context.Context, run *attempt) error {
 			return err
 		}
 		if event.EventType == registry.EventCancelRequested {
-			run.noteRequests(jobs.Stop{Cancel: cancelReason(event)})
+			a.noteRequests(jobs.Stop{Cancel: cancelReason(event)})
 			break
 		}
 	}
@@ -132,12 +133,12 @@ func (w *Worker) checkRequests(ctx context.Context, run *attempt) error {
 }
 
 // noteRequests interrupts the attempt if there is a request. The first reason of a cancellation stays.
-func (r *attempt) noteRequests(stop jobs.Stop) {
+func (a *attempt) noteRequests(stop jobs.Stop) {
 	if stop.Abandon != nil {
-		r.interrupt(ErrAbandonRequested, func() { r.requested.Abandon = stop.Abandon })
+		a.interrupt(ErrAbandonRequested, func() { a.requested.Abandon = stop.Abandon })
 	}
 	if stop.Cancel != nil {
-		r.interrupt(ErrCancelRequested, func() { r.requested.Cancel = cmp.Or(r.requested.Cancel, stop.Cancel) })
+		a.interrupt(ErrCancelRequested, func() { a.requested.Cancel = cmp.Or(a.requested.Cancel, stop.Cancel) })
 	}
 }
 

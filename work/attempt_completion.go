@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // releaseTimeout bounds the final writes of an attempt or of a shutdown.
@@ -43,12 +44,12 @@ func endWith(end jobs.End, err error) result {
 }
 
 // resultOf returns the result of an attempt whose handler has returned err, or whose job is suspended.
-func (r *attempt) resultOf(err error) result {
-	if end, ok := r.interruptedResult(err); ok {
-		r.warnOfFailedCleanup(end.Output)
+func (a *attempt) resultOf(err error) result {
+	if end, ok := a.interruptedResult(err); ok {
+		a.warnOfFailedCleanup(end.Output)
 		return end
 	}
-	if lost := r.lease.Err(); lost != nil {
+	if lost := a.Lease.Err(); lost != nil {
 		return result{outcome: OutcomeLost, err: errors.Join(lost, err)}
 	}
 	if errors.Is(err, errTimedOut) {
@@ -56,40 +57,40 @@ func (r *attempt) resultOf(err error) result {
 	}
 	failure := failureOf(err)
 	failure.Final = failure.Final && !failure.Snooze // an error that wraps both postpones the job
-	failure.Snooze = r.stopRequests().Snoozes(failure)
-	r.worker.addTraceback(failure, err, nil)
-	r.journal.mu.Lock()
-	end := jobs.AfterFailure(&r.process, cmp.Or(r.journal.entries, journal.New()), failure)
-	r.journal.mu.Unlock()
-	if note := end.TracebackNote(&r.process, failure); note != nil {
-		r.recordLastNote(note)
+	failure.Snooze = a.stopRequests().Snoozes(failure)
+	a.worker.addTraceback(failure, err, nil)
+	a.Journal.Lock()
+	end := jobs.AfterFailure(&a.Process, cmp.Or(a.Journal.Entries, journal.New()), failure)
+	a.Journal.Unlock()
+	if note := end.TracebackNote(&a.Process, failure); note != nil {
+		a.recordLastNote(note)
 	}
 	return endWith(end, err)
 }
 
 // interruptedResult returns false if only the handler's error decides the result.
-func (r *attempt) interruptedResult(err error) (result, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	retries := r.cleanup.retries || r.aborted && !errors.Is(err, errFinal)
-	cleanupUnfinished := retries || r.parking != nil || r.yielded.Load() || r.draining || r.lease.Err() != nil
-	output := r.requested.Output(&r.process, cleanupUnfinished, nowMs())
+func (a *attempt) interruptedResult(err error) (result, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	retries := a.cleanup.retries || a.aborted && !errors.Is(err, errFinal)
+	cleanupUnfinished := retries || a.parking != nil || a.Yielded.Load() || a.draining || a.Lease.Err() != nil
+	output := a.requested.Output(&a.Process, cleanupUnfinished, nowMs())
 	switch {
-	case r.ended:
+	case a.ended:
 		return result{outcome: OutcomeReleased, err: ErrProcessEnded}, true
 	case output != nil:
-	case r.parking != nil:
-		return result{outcome: OutcomeWaiting, parking: r.parking}, true
-	case r.yielded.Load():
-		return endWith(r.afterYield(), nil), true
-	case r.unstorable != nil:
+	case a.parking != nil:
+		return result{outcome: OutcomeWaiting, parking: a.parking}, true
+	case a.Yielded.Load():
+		return endWith(a.afterYield(), nil), true
+	case a.unstorable != nil:
 		// A code that the handler chose takes precedence over the step's.
-		failure := failureOf(errors.Join(err, r.unstorable))
+		failure := failureOf(errors.Join(err, a.unstorable))
 		output = new(journal.Failed(failure.Code, failure.Message))
-	case !r.draining:
+	case !a.draining:
 		return result{}, false
 	default:
-		output = jobs.AfterShutdown(&r.process, nowMs())
+		output = jobs.AfterShutdown(&a.Process, nowMs())
 	}
 	if output == nil {
 		return result{outcome: OutcomeReleased, End: jobs.End{Retry: &registry.Retry{NotBefore: failureOf(err).NotBefore}}, err: err}, true
@@ -108,40 +109,40 @@ func (e *result) failureCode() string {
 }
 
 // rejected replaces a result that the registry has rejected with a failure.
-func (e *result) rejected(run *attempt, failure *jobs.Failure, err error) {
-	*e = endWith(jobs.AfterFailure(&run.process, nil, failure), errors.Join(e.err, err))
+func (e *result) rejected(a *attempt, failure *jobs.Failure, err error) {
+	*e = endWith(jobs.AfterFailure(&a.Process, nil, failure), errors.Join(e.err, err))
 }
 
 // finishAttempt writes the result of an attempt, and changes it to what has become of that: it completes
 // the job if there is an output, and releases the lease.
-func (w *Worker) finishAttempt(writeCtx context.Context, run *attempt, end *result) {
-	if end.nextInput != nil && w.continueAsNew(writeCtx, run, end) {
-		run.lease.Close()
+func (w *Worker) finishAttempt(writeCtx context.Context, a *attempt, end *result) {
+	if end.nextInput != nil && w.continueAsNew(writeCtx, a, end) {
+		a.Lease.Close()
 		return
 	}
 	if end.Output != nil {
-		completed := w.complete(writeCtx, run, end)
+		completed := w.complete(writeCtx, a, end)
 		if _, released := w.registry.(registry.Batches); released && completed {
-			run.lease.Close()
+			a.Lease.Close()
 			return
 		}
 	}
-	if end.outcome == OutcomeLost && run.mayHaveBegun() {
-		run.lease.Close()
-		if w.abandonLost(writeCtx, run.process.ID, run.granted.Owner) {
+	if end.outcome == OutcomeLost && a.mayHaveBegun() {
+		a.Lease.Close()
+		if w.abandonLost(writeCtx, a.Process.ID, a.Granted.Owner) {
 			end.outcome = OutcomeAbandoned
 		}
 		return
 	}
 	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
 	defer cancel()
-	err := end.release(ctx, run.lease)
+	err := end.release(ctx, a.Lease)
 	if end.parking != nil && err != nil && !retry.Transient(err) {
-		end.rejected(run, &jobs.Failure{Code: FailureCannotWait, Message: err.Error()}, err)
-		err = end.release(ctx, run.lease)
+		end.rejected(a, &jobs.Failure{Code: FailureCannotWait, Message: err.Error()}, err)
+		err = end.release(ctx, a.Lease)
 	}
 	if err != nil {
-		w.logger.Warn("failed to release lease; leaving it to expire", "job", run.process.ID, "error", err)
+		w.logger.Warn("failed to release lease; leaving it to expire", "job", a.Process.ID, "error", err)
 	}
 }
 
@@ -157,10 +158,10 @@ func (e *result) release(ctx context.Context, lease *client.Lease) error {
 
 // complete finishes the job. If the registry rejects the output, the job fails instead, with that
 // error as its message.
-func (w *Worker) complete(writeCtx context.Context, run *attempt, end *result) (completed bool) {
+func (w *Worker) complete(writeCtx context.Context, a *attempt, end *result) (completed bool) {
 	value, unknown := end.Output.Value, false
 	store := func(write func(context.Context) error) error {
-		return run.store(writeCtx, func(ctx context.Context) error {
+		return a.Store(writeCtx, func(ctx context.Context) error {
 			err := write(ctx)
 			unknown = unknown || err != nil && !registry.IsDefinite(err)
 			return err
@@ -171,7 +172,7 @@ func (w *Worker) complete(writeCtx context.Context, run *attempt, end *result) (
 			end.firstTry = nil
 			return err
 		}
-		return run.lease.CompleteAndRelease(ctx, *end.Output)
+		return a.Lease.CompleteAndRelease(ctx, *end.Output)
 	}
 	var err error
 	oversized := len(value) > registry.MaxJSONBytes
@@ -180,8 +181,8 @@ func (w *Worker) complete(writeCtx context.Context, run *attempt, end *result) (
 	}
 	if oversized || journal.TooManyBytes(err, value) {
 		if err = checkJSON(value); err == nil {
-			err = run.upload(writeCtx, value, func(large registry.LargeValue) error {
-				return store(func(ctx context.Context) error { return run.finishWithLargeResult(ctx, large) })
+			err = a.Upload(writeCtx, value, func(large registry.LargeValue) error {
+				return store(func(ctx context.Context) error { return a.FinishWithLargeResult(ctx, large) })
 			})
 		}
 	}
@@ -190,32 +191,32 @@ func (w *Worker) complete(writeCtx context.Context, run *attempt, end *result) (
 		if rules.RejectedByProxy(err) { // another worker may have another route
 			failure.Code, failure.Final = FailureRequestTooLarge, false
 		}
-		end.rejected(run, failure, err)
+		end.rejected(a, failure, err)
 		if end.Output == nil {
 			return false
 		}
 		err = store(inline)
 	}
 	// After an unknown outcome, an earlier try may have completed the job and released the lease.
-	if err == nil || unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, end.Output.Kind) {
+	if err == nil || unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, a, end.Output.Kind) {
 		return true
 	}
 	switch registry.CodeOf(err) {
 	case registry.CodeTerminal, registry.CodeReplayConflict, registry.CodeNotFound:
 		end.outcome, end.err = OutcomeReleased, errors.Join(end.err, ErrProcessEnded, err)
 	default:
-		w.logger.Warn("failed to record job result", "job", run.process.ID, "outcome", end.outcome, "error", err)
+		w.logger.Warn("failed to record job result", "job", a.Process.ID, "outcome", end.outcome, "error", err)
 		end.outcome, end.err = OutcomeLost, errors.Join(end.err, err)
 	}
 	return false
 }
 
 // hasEnded reports whether the job has finished in the state that kind implies.
-func (w *Worker) hasEnded(writeCtx context.Context, run *attempt, kind registry.OutputKind) bool {
+func (w *Worker) hasEnded(writeCtx context.Context, a *attempt, kind registry.OutputKind) bool {
 	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
 	defer cancel()
-	record, err := w.registry.GetProcess(ctx, run.process.ID)
-	return err == nil && record.Life == run.process.Life && record.Status.State == kind.State()
+	record, err := w.registry.GetProcess(ctx, a.Process.ID)
+	return err == nil && record.Life == a.Process.Life && record.Status.State == kind.State()
 }
 
 // abandonLost abandons an owner_bound job that this worker started and whose lease it lost. No
@@ -260,7 +261,7 @@ func (w *Worker) claimAndAbandon(ctx context.Context, processID string, owner re
 }
 
 func abandon(ctx context.Context, lease *client.Lease, job *registry.ProcessRecord, writer registry.AbandonWriter) error {
-	return retryWhileTrusted(ctx, lease, func(ctx context.Context) error {
+	return leasing.RetryWhileTrusted(ctx, lease, func(ctx context.Context) error {
 		_, err := lease.CompleteProcess(ctx, *jobs.Abandoned(job, writer, nowMs()))
 		return err
 	})
@@ -284,11 +285,11 @@ func checkJSON(result registry.JSON) error {
 var errTimedOut = errors.New("the job timed out")
 
 // successResult returns the result of an attempt whose handler has returned no error.
-func (r *attempt) successResult(output *registry.ProcessAwaitOutput, left leftovers) result {
-	if input := r.nextInput(); input != nil {
+func (a *attempt) successResult(output *registry.ProcessAwaitOutput, left leftovers) result {
+	if input := a.nextInput(); input != nil {
 		return result{outcome: OutcomeContinued, nextInput: input}
 	}
-	r.reportUnused(left)
+	a.reportUnused(left)
 	var err error
 	if output.Kind != registry.OutputSuccess { // the result cannot be encoded
 		err = errors.New(output.Message)

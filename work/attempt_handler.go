@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // handlerRun is what the calls of one run of a handler share. An attempt at a workflow has one, and one at
@@ -39,64 +40,64 @@ var errReturned = errors.New("the handler or step that this call belongs to has 
 
 var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler called runtime.Goexit")}
 
-func (p *handlerRun) startReplay() {
-	j := &p.attempt.journal
-	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepFunction]bool)
+func (h *handlerRun) startReplay() {
+	j := &h.attempt.Journal
+	h.replay, h.running = journal.NewReplay(j.Entries, j.Inherited, !h.noStandIns), make(map[*stepFunction]bool)
 }
 
-func (p *handlerRun) notify() {
-	if p.changed != nil {
-		close(p.changed)
-		p.changed = nil
+func (h *handlerRun) notify() {
+	if h.changed != nil {
+		close(h.changed)
+		h.changed = nil
 	}
 }
 
 // halt stops the run, and returns the first reason. Steps in flight may still finish and record.
-func (p *handlerRun) halt(reason error) error {
-	if p.stop == nil {
-		p.stop = reason
-		p.notify()
+func (h *handlerRun) halt(reason error) error {
+	if h.stop == nil {
+		h.stop = reason
+		h.notify()
 	}
-	return p.stop
+	return h.stop
 }
 
 // failSteps ends the attempt, and keeps the running steps from recording an outcome.
-func (p *handlerRun) failSteps(reason error) error {
-	for s := range p.running {
+func (h *handlerRun) failSteps(reason error) error {
+	for s := range h.running {
 		s.stopped = true
 	}
-	return p.halt(reason)
+	return h.halt(reason)
 }
 
 // releaseUsed settles a run that has started and has no entry, unless there is nothing to settle.
-func (r *attempt) releaseUsed(ctx context.Context, m *meter) {
-	if !m.settled && (m.Run > 0 || len(m.reported) > 0) {
-		settlement := m.settlement()
-		settlement.Suspended = r.handler.stop == ErrWaiting
-		r.release(ctx, m, settlement)
+func (a *attempt) releaseUsed(ctx context.Context, m *leasing.Meter) {
+	if !m.Settled && (m.Run > 0 || len(m.Reported) > 0) {
+		settlement := m.Settlement()
+		settlement.Suspended = a.handler.stop == ErrWaiting
+		a.Release(ctx, m, settlement)
 	}
 }
 
 // releaseRunningSteps stores the usage of the steps that outlive the attempt, such as those around the waits
 // of a suspended handler.
-func (r *attempt) releaseRunningSteps(ctx context.Context) {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
-	p := r.handler
-	if p == nil {
+func (a *attempt) releaseRunningSteps(ctx context.Context) {
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
+	h := a.handler
+	if h == nil {
 		return
 	}
-	var meters []*meter
-	for s := range p.running {
-		if s.counted || len(s.meter.reported) == 0 {
+	var meters []*leasing.Meter
+	for s := range h.running {
+		if s.counted || len(s.meter.Reported) == 0 {
 			continue
 		}
 		if s.calls == 0 { // it is still working, and may report more
-			s.meter.reported = rules.MergeAmounts(s.meter.reported, s.meter.Estimate, func(used, estimate uint64) uint64 { return max(used, estimate) })
+			s.meter.Reported = rules.MergeAmounts(s.meter.Reported, s.meter.Estimate, func(used, estimate uint64) uint64 { return max(used, estimate) })
 		}
 		meters = append(meters, s.meter)
 	}
 	for _, m := range meters {
-		r.releaseUsed(ctx, m)
+		a.releaseUsed(ctx, m)
 	}
 }

@@ -22,41 +22,41 @@ func (w *Worker) hungLimit() int {
 
 // noteOver starts the time that a handler has to return, because its lease is lost or its job has
 // finished. The caller holds the lock.
-func (r *attempt) noteOver() {
-	if r.hangTimer == nil && r.over != nil {
-		r.hangTimer = time.AfterFunc(r.worker.stopTimeout, r.hang)
+func (a *attempt) noteOver() {
+	if a.hangTimer == nil && a.over != nil {
+		a.hangTimer = time.AfterFunc(a.worker.stopTimeout, a.hang)
 	}
 }
 
 // watchLease calls noteOver when the lease is lost, until stop is called.
-func (r *attempt) watchLease() (stop func() bool) {
-	return context.AfterFunc(r.lease.Context(), func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.noteOver()
+func (a *attempt) watchLease() (stop func() bool) {
+	return context.AfterFunc(a.Lease.Context(), func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.noteOver()
 	})
 }
 
 // hang counts the handler as hung until it returns.
-func (r *attempt) hang() {
+func (a *attempt) hang() {
 	select {
-	case <-r.over:
+	case <-a.over:
 		return
-	case <-r.slots.Ctx.Done(): // the drain reports it
+	case <-a.Slots.Ctx.Done(): // the drain reports it
 		return
 	default:
 	}
-	w := r.worker
-	hung, replaced := r.slots.AddHung(1)
+	w := a.worker
+	hung, replaced := a.Slots.AddHung(1)
 	message := "handler has not returned after its attempt was over; giving its slot to another job"
 	if !replaced {
 		message = "handler has not returned after its attempt was over, and keeps its slot; restart the worker, or raise work.WithMaxHung"
 	}
-	w.logger.Error(message, "job", r.ID(), "kind", r.Kind(), "steps", r.runningSteps(), "hung", hung)
+	w.logger.Error(message, "job", a.ID(), "kind", a.Kind(), "steps", a.runningSteps(), "hung", hung)
 	w.noteHung(1)
 
-	<-r.over
-	r.slots.AddHung(-1)
+	<-a.over
+	a.Slots.AddHung(-1)
 	w.noteHung(-1)
 }
 
@@ -69,14 +69,14 @@ func (w *Worker) noteHung(change int32) {
 	}
 }
 
-func (r *attempt) runningSteps() (names []string) {
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if r.handler == nil {
+func (a *attempt) runningSteps() (names []string) {
+	j := &a.Journal
+	j.Lock()
+	defer j.Unlock()
+	if a.handler == nil {
 		return nil
 	}
-	for s := range r.handler.running {
+	for s := range a.handler.running {
 		names = append(names, s.source)
 	}
 	slices.Sort(names)

@@ -10,8 +10,8 @@ import (
 // slot to other jobs. It takes a slot back before its code continues. Spec 9.4 and ADR 0037.
 
 // mayLend reports whether the worker's options allow a loan now.
-func (r *attempt) mayLend() bool {
-	switch w := r.worker; {
+func (a *attempt) mayLend() bool {
+	switch w := a.worker; {
 	case w.noPrefetch:
 		return false
 	case w.maxHung == nil:
@@ -21,7 +21,7 @@ func (r *attempt) mayLend() bool {
 	}
 	// Until then, even a handler that has returned may restart.
 	select {
-	case <-r.over:
+	case <-a.over:
 		return true
 	default:
 		return false
@@ -30,25 +30,25 @@ func (r *attempt) mayLend() bool {
 
 // tryLend lends the slot of an attempt that has been waiting since blockedAt, unless its code is running.
 // outsideCalls is how many of its functions are known to be blocked without being in a call.
-func (r *attempt) tryLend(blockedAt time.Time, outsideCalls int) {
-	if time.Since(blockedAt) < yieldPatience || !r.mayLend() {
+func (a *attempt) tryLend(blockedAt time.Time, outsideCalls int) {
+	if time.Since(blockedAt) < yieldPatience || !a.mayLend() {
 		return
 	}
-	bytes := max(slots.MinLenderBytes, r.heldBytes()+int(r.unstoredBytes.Load()))
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if p := r.handler; p != nil && p.busyFunctions() <= outsideCalls {
-		r.slots.Lend(&r.slot, bytes+r.engine.activity().pendingBytes)
+	bytes := max(slots.MinLenderBytes, a.HeldBytes()+int(a.UnstoredBytes.Load()))
+	j := &a.Journal
+	j.Lock()
+	defer j.Unlock()
+	if h := a.handler; h != nil && h.busyFunctions() <= outsideCalls {
+		a.Slots.Lend(&a.Slot, bytes+a.engine.activity().pendingBytes)
 	}
 }
 
 // busyFunctions counts the plain handler and the step functions that are running, and are not in a call.
-func (p *handlerRun) busyFunctions() (busy int) {
-	if p.attempt.engine.activity().needsSlot && !p.finishing && !p.attempt.loadsInput.Load() {
+func (h *handlerRun) busyFunctions() (busy int) {
+	if h.attempt.engine.activity().needsSlot && !h.finishing && !h.attempt.LoadsInput.Load() {
 		busy++
 	}
-	for s := range p.running {
+	for s := range h.running {
 		if s.calls == 0 {
 			busy++
 		}

@@ -34,96 +34,96 @@ type stages struct {
 // begin needs a goroutine of its own, which it gives to the handler. That is never reused, since a
 // handler may lock it to its thread, or end it.
 func (s *stages) begin(sent time.Duration) {
-	run, w := s.attempt, s.attempt.worker
-	run.sent = sent
-	run.hooks = hooksOf(s.writeCtx)
-	s.writeCtx, s.hookEnds = run.beginHooks(s.writeCtx, nil)
-	lease, err := client.Keep(s.writeCtx, w.registry, run.granted, sent, w.leaseTTL)
+	a, w := s.attempt, s.attempt.worker
+	a.Sent = sent
+	a.hooks = hooksOf(s.writeCtx)
+	s.writeCtx, s.hookEnds = a.beginHooks(s.writeCtx, nil)
+	lease, err := client.Keep(s.writeCtx, w.registry, a.Granted, sent, w.leaseTTL)
 	if err != nil {
 		// The handler was not started, so another worker may get the process.
-		_ = w.registry.CompleteProcessLease(s.writeCtx, registry.ProcessLeaseCompletion{ProcessID: run.process.ID, LeaseToken: run.granted.LeaseToken})
+		_ = w.registry.CompleteProcessLease(s.writeCtx, registry.ProcessLeaseCompletion{ProcessID: a.Process.ID, LeaseToken: a.Granted.LeaseToken})
 		s.end = result{outcome: OutcomeLost, err: err}
 		s.conclude()
 		return
 	}
 	w.mu.Lock()
-	run.lease = lease
+	a.Lease = lease
 	w.mu.Unlock()
-	if end := w.prepare(s.ctx, s.writeCtx, run); end != nil {
+	if end := w.prepare(s.ctx, s.writeCtx, a); end != nil {
 		s.store(*end)
 	} else if s.runHandler() {
 		pprof.SetGoroutineLabels(s.writeCtx) // the next attempts must not inherit the handler's
-		s.store(run.engine.handlerResult(&s.output, nil))
+		s.store(a.engine.handlerResult(&s.output, nil))
 	}
 }
 
 // runHandler reports whether the handler has succeeded before the supervisor started. In any other
 // case, including runtime.Goexit, the supervisor ends the attempt.
 func (s *stages) runHandler() (unsupervised bool) {
-	run, w := s.attempt, s.attempt.worker
-	run.mu.Lock()
-	run.over = make(chan struct{})
-	run.mu.Unlock()
-	w.awaitEarlierHandler(run)
+	a, w := s.attempt, s.attempt.worker
+	a.mu.Lock()
+	a.over = make(chan struct{})
+	a.mu.Unlock()
+	w.awaitEarlierHandler(a)
 	s.returned = make(chan struct{})
-	run.supervisor.schedule(w.followDelay(), s.supervise)
-	defer run.detach()
+	a.supervisor.schedule(w.followDelay(), s.supervise)
+	defer a.detach()
 	defer close(s.returned)
 	s.runEngine()
-	return s.err == nil && run.supervisor.cancel()
+	return s.err == nil && a.supervisor.cancel()
 }
 
 // runEngine waits for a slot, and runs the handler.
 func (s *stages) runEngine() {
-	run, w := s.attempt, s.attempt.worker
-	if granted := run.slots.Enter(&run.slot); granted != nil {
-		run.awaitSlot(granted)
+	a, w := s.attempt, s.attempt.worker
+	if granted := a.Slots.Enter(&a.Slot); granted != nil {
+		a.AwaitSlot(granted)
 	}
 	// The wait for a slot, or for an earlier handler, may have outlasted the lease.
-	if run.skipsHandler() {
+	if a.skipsHandler() {
 		s.err = errNotStarted
 		return
 	}
 	if w.chaosURL != "" {
-		defer run.reportHandlerToChaos()()
+		defer a.reportHandlerToChaos()()
 	}
-	run.engine.runHandler(&s.output, &s.err)
+	a.engine.runHandler(&s.output, &s.err)
 }
 
 // supervise watches for requests until the handler has returned, or its job is suspended.
 func (s *stages) supervise() {
-	run, w := s.attempt, s.attempt.worker
+	a, w := s.attempt, s.attempt.worker
 	pprof.SetGoroutineLabels(s.writeCtx) // the handler may have started this goroutine
-	w.followRequests(s.writeCtx, run, run.over)
-	<-run.over
+	w.followRequests(s.writeCtx, a, a.over)
+	<-a.over
 	if hasHappened(s.returned) {
-		s.store(run.engine.handlerResult(&s.output, s.err))
+		s.store(a.engine.handlerResult(&s.output, s.err))
 		return
 	}
-	run.engine.noteRunningOn(s.returned)
-	s.store(run.resultOf(ErrWaiting))
+	a.engine.noteRunningOn(s.returned)
+	s.store(a.resultOf(ErrWaiting))
 }
 
 // store writes the result, and releases the lease.
 func (s *stages) store(end result) {
-	run, w := s.attempt, s.attempt.worker
+	a, w := s.attempt, s.attempt.worker
 	s.end = end
-	run.releaseRunningSteps(s.writeCtx)
-	run.flushText(0)
-	if end.FailsJob(&run.process) || errors.Is(end.err, errTimedOut) {
-		run.warnOfUnreadSignals()
+	a.releaseRunningSteps(s.writeCtx)
+	a.FlushText(0)
+	if end.FailsJob(&a.Process) || errors.Is(end.err, errTimedOut) {
+		a.warnOfUnreadSignals()
 	}
 	if end.outcome == OutcomeCompleted {
-		run.unstoredBytes.Add(int64(len(end.Output.Value)))
-		if run.slots.Prefetches {
-			run.slots.HoldResult(&run.slot, len(end.Output.Value)+run.heldBytes())
+		a.UnstoredBytes.Add(int64(len(end.Output.Value)))
+		if a.Slots.Prefetches {
+			a.Slots.HoldResult(&a.Slot, len(end.Output.Value)+a.HeldBytes())
 		}
 	}
 	if _, isClient := w.registry.(*client.Client); isClient && end.outcome == OutcomeCompleted && len(end.Output.Value) <= registry.MaxJSONBytes {
-		run.lease.CompleteAndReleaseAsync(s.writeCtx, *end.Output, s.afterFirstTry)
+		a.Lease.CompleteAndReleaseAsync(s.writeCtx, *end.Output, s.afterFirstTry)
 		return
 	}
-	w.finishAttempt(s.writeCtx, run, &s.end)
+	w.finishAttempt(s.writeCtx, a, &s.end)
 	s.conclude()
 }
 
@@ -138,21 +138,21 @@ func (s *stages) afterFirstTry(err error) {
 
 // conclude reports the outcome, and frees what the attempt holds.
 func (s *stages) conclude() {
-	run, w, end := s.attempt, s.attempt.worker, &s.end
+	a, w, end := s.attempt, s.attempt.worker, &s.end
 	defer s.done()
-	defer run.slots.FreeLease(&run.slot)
-	defer w.forgetAttempt(run)
-	run.engine.followSuspension(s.ctx, end.outcome)
-	w.recordDrained(run, end.outcome)
-	run.reporting.Store(true)
+	defer a.Slots.FreeLease(&a.Slot)
+	defer w.forgetAttempt(a)
+	a.engine.followSuspension(s.ctx, end.outcome)
+	w.recordDrained(a, end.outcome)
+	a.reporting.Store(true)
 	s.hookEnds.call(end.outcome, end.failureCode(), end.err)
-	w.report(run.report(end.outcome, w.clock()), end.err)
+	w.report(a.report(end.outcome, w.clock()), end.err)
 }
 
-func (w *Worker) forgetAttempt(run *attempt) {
+func (w *Worker) forgetAttempt(a *attempt) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.runs, run)
+	delete(w.attempts, a)
 }
 
 // delayedCall calls a function at most once, in a goroutine of its own. After schedule, it is safe for

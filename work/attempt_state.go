@@ -11,11 +11,12 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // attempt is the state behind a [Run] that does not depend on the engine.
 type attempt struct {
-	leased
+	leasing.Attempt
 	worker *Worker
 	engine engine
 	// public is what the application gets.
@@ -52,30 +53,30 @@ func (w *Worker) newAttempt(claim *registry.ClaimedProcess, began time.Duration)
 	run := new(Run)
 	a := &run.attempt
 	_, isClient := w.registry.(*client.Client)
-	a.leased = leased{
-		shared: &w.shared, owner: a, process: claim.Record, granted: claim.Lease, number: claim.Attempt, began: began,
-		emptyLog: isClient && claim.EmptyLog, onlyReplays: w.checking != nil || w.dryRun != nil,
+	a.Attempt = leasing.Attempt{
+		Shared: &w.shared, Owner: a, Process: claim.Record, Granted: claim.Lease, Number: claim.Attempt, Began: began,
+		EmptyLog: isClient && claim.EmptyLog, OnlyReplays: w.checking != nil || w.dryRun != nil,
 	}
 	a.worker, a.public = w, run
 	a.engine = chooseEngine(a)
 	w.unwindEarlierHandler(a)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.runs[a] = struct{}{}
+	w.attempts[a] = struct{}{}
 	return a
 }
 
-func (r *attempt) journalLoaded() { r.engine.afterFirstRead() }
+func (a *attempt) JournalLoaded() { a.engine.afterFirstRead() }
 
-func (r *attempt) journalChanged() { r.handler.notify() }
+func (a *attempt) JournalChanged() { a.handler.notify() }
 
 // unstorableResult returns the error of a step whose result can never be stored. If the handler then
 // fails, with any error, the job is not retried, because that would repeat the step.
-func (r *attempt) unstorableResult(step string, why error) error {
+func (a *attempt) unstorableResult(step string, why error) error {
 	err := Fail(FailureOutput, fmt.Errorf("the result of step %q cannot be stored: %w", step, why))
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.unstorable = err
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.unstorable = err
 	return err
 }
 
@@ -86,146 +87,146 @@ func reasonOf(request *string) (string, bool) {
 	return *request, true
 }
 
-func (r *attempt) stopRequests() jobs.Stop {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.requested
+func (a *attempt) stopRequests() jobs.Stop {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.requested
 }
 
-// stopRequested reports whether the job is to be canceled or abandoned.
-func (r *attempt) stopRequested() bool { return r.stopRequests().Requested() }
+// StopRequested reports whether the job is to be canceled or abandoned.
+func (a *attempt) StopRequested() bool { return a.stopRequests().Requested() }
 
 // abortReason returns why this worker must start no further step, or nil. A cancel request is no such
 // reason, because the handler may run clean-up steps.
-func (r *attempt) abortReason() error {
-	if err := r.lease.Err(); err != nil {
+func (a *attempt) abortReason() error {
+	if err := a.Lease.Err(); err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	switch {
-	case r.ended:
+	case a.ended:
 		return ErrProcessEnded
-	case r.draining:
+	case a.draining:
 		return ErrDraining
 	}
 	return nil
 }
 
-func (r *attempt) parked() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.parking != nil
+func (a *attempt) parked() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.parking != nil
 }
 
 // interrupt cancels the handler's context, now or when it starts. note records
 // why, under the lock.
-func (r *attempt) interrupt(cause error, note func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (a *attempt) interrupt(cause error, note func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	note()
-	if r.cause == nil {
-		r.cause = cause
+	if a.cause == nil {
+		a.cause = cause
 	}
-	if r.ended {
-		r.noteOver()
+	if a.ended {
+		a.noteOver()
 	}
-	r.engine.deliverCause()
+	a.engine.deliverCause()
 }
 
 // detach lets the attempt end without waiting for the handler.
-func (r *attempt) detach() {
-	r.endOnce.Do(func() { close(r.over) })
-	r.supervisor.startNow()
+func (a *attempt) detach() {
+	a.endOnce.Do(func() { close(a.over) })
+	a.supervisor.startNow()
 }
 
 // prepare returns a result if the handler must not run.
-func (w *Worker) prepare(ctx, writeCtx context.Context, run *attempt) *result {
+func (w *Worker) prepare(ctx, writeCtx context.Context, a *attempt) *result {
 	if ctx.Err() != nil {
 		// The worker began to shut down while the claim was in flight.
-		run.interrupt(ErrDraining, func() { run.draining = true })
+		a.interrupt(ErrDraining, func() { a.draining = true })
 		return &result{outcome: OutcomeReleased}
 	}
-	run.noteRequests(jobs.Stop{Cancel: jobs.StopOf(&run.process).Cancel})
-	if !run.startedByItsClaim() {
-		if end := w.recordStart(writeCtx, run); end != nil {
+	a.noteRequests(jobs.Stop{Cancel: jobs.StopOf(&a.Process).Cancel})
+	if !a.startedByItsClaim() {
+		if end := w.recordStart(writeCtx, a); end != nil {
 			return end
 		}
-		if err := w.checkRequests(run.whileLeased(writeCtx), run); err != nil {
-			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.process.ID, "error", err)
+		if err := w.checkRequests(a.WhileLeased(writeCtx), a); err != nil {
+			w.logger.Debug("failed to check for cancel and abandon requests", "job", a.Process.ID, "error", err)
 		}
 	}
-	if run.skipsHandler() {
-		return new(run.resultOf(errNotStarted))
+	if a.skipsHandler() {
+		return new(a.resultOf(errNotStarted))
 	}
 	return nil
 }
 
 var errNotStarted = errors.New("interrupted before the handler started")
 
-func (r *attempt) skipsHandler() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.ended || r.draining || r.lease.Err() != nil || r.requested.SkipsHandler(&r.process, r.granted.Owner)
+func (a *attempt) skipsHandler() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.ended || a.draining || a.Lease.Err() != nil || a.requested.SkipsHandler(&a.Process, a.Granted.Owner)
 }
 
 // recordStart records the start of the attempt. It returns a result if the handler must not run.
-func (w *Worker) recordStart(writeCtx context.Context, run *attempt) *result {
-	err := retryWhileTrusted(writeCtx, run.lease, func(ctx context.Context) error {
-		record, err := run.lease.RecordFirstStarted(ctx, run.granted.ClaimedAtMs)
+func (w *Worker) recordStart(writeCtx context.Context, a *attempt) *result {
+	err := leasing.RetryWhileTrusted(writeCtx, a.Lease, func(ctx context.Context) error {
+		record, err := a.Lease.RecordFirstStarted(ctx, a.Granted.ClaimedAtMs)
 		if err == nil {
-			run.process = record
+			a.Process = record
 		}
 		return err
 	})
 	switch {
 	case err != nil:
 		return &result{outcome: OutcomeLost, err: err}
-	case run.process.Status.State.Terminal():
+	case a.Process.Status.State.Terminal():
 		return &result{outcome: OutcomeReleased, err: ErrProcessEnded}
-	case jobs.AtMostOnce(&run.process) && !run.startedHere():
+	case jobs.AtMostOnce(&a.Process) && !a.startedHere():
 		// Only the owner that started the job may run it. Spec A21.
-		return &result{outcome: OutcomeReleased, err: fmt.Errorf("job was already started by owner %q", run.process.FirstStarted.Owner.OwnerID)}
+		return &result{outcome: OutcomeReleased, err: fmt.Errorf("job was already started by owner %q", a.Process.FirstStarted.Owner.OwnerID)}
 	}
 	return nil
 }
 
 // startedByItsClaim reports whether the claim recorded the start, which implies that it found no
 // cancel or abandon request. A retried claim returns a newer record, which may have changed since.
-func (r *attempt) startedByItsClaim() bool {
-	return r.startedHere() && r.process.UpdatedAtMs == r.granted.ClaimedAtMs && r.process.AbandonRequest == nil && !r.process.Status.State.Terminal()
+func (a *attempt) startedByItsClaim() bool {
+	return a.startedHere() && a.Process.UpdatedAtMs == a.Granted.ClaimedAtMs && a.Process.AbandonRequest == nil && !a.Process.Status.State.Terminal()
 }
 
 // startedHere reports whether this attempt was the first to start the job.
-func (r *attempt) startedHere() bool {
-	return r.process.FirstStarted != nil && r.process.FirstStarted.Owner.SameIncarnation(r.granted.Owner)
+func (a *attempt) startedHere() bool {
+	return a.Process.FirstStarted != nil && a.Process.FirstStarted.Owner.SameIncarnation(a.Granted.Owner)
 }
 
 // mayHaveBegun reports whether this attempt may have started an owner_bound job. That is uncertain
 // if the response to recordStart was lost.
-func (r *attempt) mayHaveBegun() bool {
-	return jobs.AtMostOnce(&r.process) && (r.process.FirstStarted == nil || r.startedHere())
+func (a *attempt) mayHaveBegun() bool {
+	return jobs.AtMostOnce(&a.Process) && (a.Process.FirstStarted == nil || a.startedHere())
 }
 
-func (r *attempt) report(outcome Outcome, now time.Duration) Settled {
-	return Settled{JobID: r.process.ID, Kind: r.process.Identity.Kind, Attempt: r.number, Outcome: outcome, Took: now - r.began}
+func (a *attempt) report(outcome Outcome, now time.Duration) Settled {
+	return Settled{JobID: a.Process.ID, Kind: a.Process.Identity.Kind, Attempt: a.Number, Outcome: outcome, Took: now - a.Began}
 }
 
-// stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
+// StopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
 // store. A cleanup keeps waiting, since it has a time limit, and another attempt would repeat its step.
-func (r *attempt) stopsWaiting() bool {
-	return r.abortReason() != nil || r.stopRequests().Immediate(&r.process)
+func (a *attempt) StopsWaiting() bool {
+	return a.abortReason() != nil || a.stopRequests().Immediate(&a.Process)
 }
 
 // checkSuspendable returns an error if the job cannot start again after a wait, or would repeat a step whose
 // result could not be recorded.
-func (r *attempt) checkSuspendable() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.unstorable != nil {
-		return r.unstorable
+func (a *attempt) checkSuspendable() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.unstorable != nil {
+		return a.unstorable
 	}
-	if jobs.AtMostOnce(&r.process) {
+	if jobs.AtMostOnce(&a.Process) {
 		return Fail(FailureCannotWait, fmt.Errorf("%v, or wait in the worker with client.AwaitEvent", jobs.ErrAtMostOnce))
 	}
 	return nil

@@ -41,49 +41,49 @@ func isCancellation(err error) bool {
 
 // warnOfFailedCleanup precedes the write of output, which may be nil. The output of a canceled job
 // has only the reason, so nothing else shows the error.
-func (r *attempt) warnOfFailedCleanup(output *registry.ProcessAwaitOutput) {
-	r.mu.Lock()
-	problem := r.cleanup.problem
-	r.mu.Unlock()
+func (a *attempt) warnOfFailedCleanup(output *registry.ProcessAwaitOutput) {
+	a.mu.Lock()
+	problem := a.cleanup.problem
+	a.mu.Unlock()
 	if problem == nil || output == nil || output.Kind != registry.OutputCancelled {
 		return
 	}
 	failure := failureOf(problem)
 	message := fmt.Sprintf("the cleanup may be incomplete: %s: %s", failure.Code, failure.Message)
-	r.worker.logger.Warn(message, "job", r.process.ID, "code", rules.WarningCleanupFailed)
-	r.recordLastNote(journal.Warning(rules.WarningCleanupFailed, message))
+	a.worker.logger.Warn(message, "job", a.Process.ID, "code", rules.WarningCleanupFailed)
+	a.recordLastNote(journal.Warning(rules.WarningCleanupFailed, message))
 }
 
 // warnOfUnreadSignals precedes the failure of the job. It ignores errors, since that failure matters more.
-func (r *attempt) warnOfUnreadSignals() {
-	ctx, cancel := context.WithTimeout(r.lease.Context(), min(releaseTimeout, r.lease.TrustLeft()/2))
+func (a *attempt) warnOfUnreadSignals() {
+	ctx, cancel := context.WithTimeout(a.Lease.Context(), min(releaseTimeout, a.Lease.TrustLeft()/2))
 	defer cancel()
-	if signals, _ := r.worker.registry.CountEventsThrough(ctx, r.ID(), rules.EventSignal, registry.MaxEventSequence); signals == 0 {
+	if signals, _ := a.worker.registry.CountEventsThrough(ctx, a.ID(), rules.EventSignal, registry.MaxEventSequence); signals == 0 {
 		return
 	}
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if r.handler == nil || r.readJournal(ctx, j.reads+1) != nil {
+	j := &a.Journal
+	j.Lock()
+	defer j.Unlock()
+	if a.handler == nil || a.ReadJournal(ctx, j.Reads+1) != nil {
 		return
 	}
-	if r.handler.replay == nil {
-		r.handler.startReplay()
+	if a.handler.replay == nil {
+		a.handler.startReplay()
 	}
-	if warning := r.handler.replay.UnreadAtFailure(); warning != nil {
-		r.recordLastNote(warning)
+	if warning := a.handler.replay.UnreadAtFailure(); warning != nil {
+		a.recordLastNote(warning)
 	}
 }
 
 // unusedSteps lists the recorded steps and waits that the handler has not reached.
-func (p *handlerRun) unusedSteps() (names []string) {
-	if p.attempt.readJournal(p.attempt.lease.Context(), 1) != nil {
+func (h *handlerRun) unusedSteps() (names []string) {
+	if h.attempt.ReadJournal(h.attempt.Lease.Context(), 1) != nil {
 		return nil
 	}
-	if p.replay == nil {
-		p.startReplay()
+	if h.replay == nil {
+		h.startReplay()
 	}
-	for _, entry := range p.replay.Unreached() {
+	for _, entry := range h.replay.Unreached() {
 		if !strings.HasPrefix(entry.Name, rules.AskedStep) && entry.Kind != journal.KindJoined && entry.Kind != journal.KindSelected {
 			names = append(names, strings.TrimPrefix(entry.Path.String(), rules.QuestionStep))
 		}
@@ -100,47 +100,47 @@ type leftovers struct {
 
 // reportUnused logs the recorded steps that do not fit the handler, and shows them on the job. It is
 // for the attempt that succeeds: only then is it known that the handler will not ask for them.
-func (r *attempt) reportUnused(left leftovers) {
+func (a *attempt) reportUnused(left leftovers) {
 	hasSteps := func(t registry.ProcessEventType) bool { return t.Name == EventStep }
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.lastRead == 0 && (r.number == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
+	j := &a.Journal
+	j.Lock()
+	defer j.Unlock()
+	if j.LastRead == 0 && (a.Number == 1 && a.KeptEvents() == 0 || !slices.ContainsFunc(a.Process.EventTypes, hasSteps)) {
 		return
 	}
-	r.warnOfDropped(left.steps)
+	a.warnOfDropped(left.steps)
 	report := func(message string, names []string) {
 		if len(names) == 0 {
 			return
 		}
-		r.logAfterUnlock(slog.LevelWarn, message, "steps", names)
-		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
+		a.LogAfterUnlock(slog.LevelWarn, message, "steps", names)
+		a.RecordWarning("", fmt.Sprintf("%s: %q", message, names))
 	}
-	report(journal.UnreachedWarning, r.handler.unusedSteps())
-	if replay := r.handler.replay; replay != nil {
+	report(journal.UnreachedWarning, a.handler.unusedSteps())
+	if replay := a.handler.replay; replay != nil {
 		if warning := replay.UnreadWarning(left.signals); warning != nil {
-			r.recordWarning("", warning.Error.Message)
+			a.RecordWarning("", warning.Error.Message)
 		}
 	}
-	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.reshaped))
+	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.Reshaped))
 }
 
-func (r *attempt) warnOfDropped(names []string) {
+func (a *attempt) warnOfDropped(names []string) {
 	if len(names) > 0 {
-		r.warn(rules.WarningStepDropped, fmt.Sprintf("calls were dropped because the function that started them returned: %q: wait for its goroutines", names))
+		a.Warn(rules.WarningStepDropped, fmt.Sprintf("calls were dropped because the function that started them returned: %q: wait for its goroutines", names))
 	}
 }
 
 // recordLastNote tries once, since the failure matters more. The attempt is over, so its copy of the journal
 // does not need the note.
-func (r *attempt) recordLastNote(note *journal.Entry) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.lease.Context()), min(releaseTimeout, r.lease.TrustLeft()/2))
+func (a *attempt) recordLastNote(note *journal.Entry) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.Lease.Context()), min(releaseTimeout, a.Lease.TrustLeft()/2))
 	defer cancel()
 	request, err := note.Request()
 	if err == nil {
-		_, err = r.lease.Append(ctx, request)
+		_, err = a.Lease.Append(ctx, request)
 	}
 	if err != nil {
-		r.worker.logger.Debug("failed to record note", "job", r.process.ID, "note", note.Kind, "error", err)
+		a.worker.logger.Debug("failed to record note", "job", a.Process.ID, "note", note.Kind, "error", err)
 	}
 }

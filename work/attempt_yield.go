@@ -19,54 +19,54 @@ const (
 	maxYieldDelayMs = 10_000
 )
 
-// vacateSlot yields, or else tries to lend the slot, and reports whether the attempt has yielded.
-func (r *attempt) vacateSlot(blockedAt time.Time) bool {
-	if r.tryYield(blockedAt) {
+// VacateSlot yields, or else tries to lend the slot, and reports whether the attempt has yielded.
+func (a *attempt) VacateSlot(blockedAt time.Time) bool {
+	if a.tryYield(blockedAt) {
 		return true
 	}
-	r.tryLend(blockedAt, 0)
+	a.tryLend(blockedAt, 0)
 	return false
 }
 
 // tryYield ends the attempt if that loses nothing, and reports whether it has yielded. The caller has
 // been waiting since blockedAt, and does not hold the journal's lock.
-func (r *attempt) tryYield(blockedAt time.Time) bool {
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (a *attempt) tryYield(blockedAt time.Time) bool {
+	j := &a.Journal
+	j.Lock()
+	defer j.Unlock()
 	// Jobs that come back only to find the same obstacle would together keep all slots busy.
-	probing := r.number > 1 && !r.transferred.Load()
+	probing := a.Number > 1 && !a.Transferred.Load()
 	// The next chance may be a second away, and an attempt that times out counts as a failure.
-	due := time.Since(blockedAt) >= yieldPatience || r.longestWait(0) < yieldPatience
-	if p := r.handler; p != nil && (probing || due) && p.mayYield() {
-		r.yielded.Store(true)
-		p.cancel(p.halt(ErrWaiting))
+	due := time.Since(blockedAt) >= yieldPatience || a.LongestWait(0) < yieldPatience
+	if h := a.handler; h != nil && (probing || due) && h.mayYield() {
+		a.Yielded.Store(true)
+		h.cancel(h.halt(ErrWaiting))
 	}
-	return r.yielded.Load()
+	return a.Yielded.Load()
 }
 
-// keepsLease reports whether the attempt cannot yield now, however long it has waited.
-func (r *attempt) keepsLease() bool {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
-	return !r.handler.mayYield()
+// KeepsLease reports whether the attempt cannot yield now, however long it has waited.
+func (a *attempt) KeepsLease() bool {
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
+	return !a.handler.mayYield()
 }
 
 // mayYield reports whether a replay would get to the same point without repeating any work.
-func (p *handlerRun) mayYield() bool {
-	code := p.attempt.engine.activity()
+func (h *handlerRun) mayYield() bool {
+	code := h.attempt.engine.activity()
 	// Children are registered in the background, while the handler may be working outside of any step.
-	blocked := code.inCall || p.attempt.loadsInput.Load()
-	holdsWork := p.pins > 0 || p.finishing || code.holdsWork
-	return blocked && !holdsWork && p.stop == nil && !p.attempt.stopRequested() && p.attempt.checkSuspendable() == nil
+	blocked := code.inCall || h.attempt.LoadsInput.Load()
+	holdsWork := h.pins > 0 || h.finishing || code.holdsWork
+	return blocked && !holdsWork && h.stop == nil && !h.attempt.StopRequested() && h.attempt.checkSuspendable() == nil
 }
 
 // pin keeps the attempt from yielding until unpin, because it has something that the journal lacks.
-func (p *handlerRun) pin()   { p.pins++ }
-func (p *handlerRun) unpin() { p.pins-- }
+func (h *handlerRun) pin()   { h.pins++ }
+func (h *handlerRun) unpin() { h.pins-- }
 
 // afterYield returns the last write of an attempt that has yielded.
-func (r *attempt) afterYield() jobs.End {
-	delayMs := min(max(r.number, 1)*yieldDelayMs, maxYieldDelayMs)
+func (a *attempt) afterYield() jobs.End {
+	delayMs := min(max(a.Number, 1)*yieldDelayMs, maxYieldDelayMs)
 	return jobs.End{Retry: &registry.Retry{NotBefore: registry.Moment{AfterMs: delayMs - rand.N(delayMs/2)}}}
 }

@@ -61,21 +61,21 @@ func ReportUsage(ctx context.Context, used Units) error {
 	if s == nil || s.depth == 0 || s.counted {
 		return Fail(FailureInvalidStep, errors.New("work.ReportUsage needs the context that work.Do passes to a step's function, because a replay would count anything else again"))
 	}
-	run := s.handler.attempt
-	run.journal.mu.Lock()
-	defer run.journal.mu.Unlock()
+	a := s.handler.attempt
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
 	if s.returned {
 		return Fail(FailureInvalidStep, fmt.Errorf("usage was reported after step %q had returned: wait for its goroutines", s.path))
 	}
 	var invalid error
 	for _, amount := range used.amounts() {
 		one := []registry.Amount{amount}
-		reported := rules.AddAmounts(s.meter.reported, one)
+		reported := rules.AddAmounts(s.meter.Reported, one)
 		if err := cmp.Or(rules.ValidateAmounts("usage", one), rules.ValidateAmounts("usage", reported)); err != nil {
 			invalid = cmp.Or(invalid, err)
 			continue // the other units have been spent all the same
 		}
-		s.meter.reported = reported
+		s.meter.Reported = reported
 	}
 	if invalid != nil {
 		return Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", s.path, invalid))

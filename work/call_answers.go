@@ -21,7 +21,7 @@ type answerCheck struct {
 	lenient bool
 }
 
-func (a answerCheck) rejects(c *baseCall) bool { return !a.lenient || rules.Strict(&c.attempt.process) }
+func (a answerCheck) rejects(c *baseCall) bool { return !a.lenient || rules.Strict(&c.attempt.Process) }
 
 // checkType reports a type with a field that no answer can set.
 func (a answerCheck) checkType() error {
@@ -39,7 +39,7 @@ func (a answerCheck) check(c *baseCall, path journal.Path, offer *journal.Entry)
 		return nil
 	}
 	if !c.named && valuecheck.GeneratedIn(a.typ, offer.Answer()) != nil { // named calls check what they have recorded
-		c.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("the answer to question %q %s", path, valuecheck.GeneratedProblem))
+		c.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("the answer to question %q %s", path, valuecheck.GeneratedProblem))
 	}
 	answer, err := jsontext.Decode(offer.Answer(), registry.MaxJSONDepth)
 	if err != nil {
@@ -60,13 +60,13 @@ func (a answerCheck) check(c *baseCall, path journal.Path, offer *journal.Entry)
 		err = fmt.Errorf("%s is missing or null: send it, or make it optional with a pointer or omitempty", missing)
 	}
 	if unsent != "" && err == nil { // the UnmarshalJSON may mean it to be optional
-		c.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %s", path, unsent))
+		c.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %s", path, unsent))
 	}
 	if a.rejects(c) {
 		return err
 	}
 	if err = errors.Join(err, a.checkType()); err != nil {
-		c.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %v", path, err))
+		c.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %v", path, err))
 	}
 	return nil
 }

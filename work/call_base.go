@@ -37,20 +37,20 @@ type baseCall struct {
 // read brings the journal up to date. A named call, or one in a job that cleans up, does so even if
 // ctx is done, because it still returns recorded outcomes.
 func (c *baseCall) read(ctx context.Context, number uint64) error {
-	j := &c.attempt.journal
-	if j.lastRead >= number {
+	j := &c.attempt.Journal
+	if j.LastRead >= number {
 		return nil
 	}
 	if !c.named && !c.attempt.cleansUp() {
-		return c.attempt.readJournal(ctx, number)
+		return c.attempt.ReadJournal(ctx, number)
 	}
-	ctx = c.attempt.whileLeased(ctx)
+	ctx = c.attempt.WhileLeased(ctx)
 	var err error
-	j.unlocked(func() {
-		err = c.attempt.store(ctx, func(ctx context.Context) error {
-			j.mu.Lock()
-			defer j.mu.Unlock()
-			return c.attempt.readJournal(ctx, number)
+	j.Unlocked(func() {
+		err = c.attempt.Store(ctx, func(ctx context.Context) error {
+			j.Lock()
+			defer j.Unlock()
+			return c.attempt.ReadJournal(ctx, number)
 		})
 	})
 	return c.workerError(err)
@@ -87,7 +87,7 @@ func (c *baseCall) stopError() error {
 // writeError handles the error, if any, with which an entry was not stored.
 func (c *baseCall) writeError(entry *journal.Entry, err error) error {
 	if entry.Child != "" && errors.Is(err, registry.ErrLifeEnded) {
-		c.attempt.journal.children.forgetFailures()
+		c.attempt.Journal.Children.ForgetFailures()
 		return errChildContinued
 	}
 	if entry.Prompt != nil && journal.NeverStored(err) {
@@ -109,7 +109,7 @@ func (c *baseCall) missing(path journal.Path, what string) error {
 
 // download reads a large value without the lock, and ends the attempt after an error.
 func (c *baseCall) download(at registry.ValueLocation) (value registry.JSON, err error) {
-	c.attempt.journal.unlocked(func() { value, err = c.attempt.download(at) })
+	c.attempt.Journal.Unlocked(func() { value, err = c.attempt.Download(at) })
 	if err != nil {
 		return nil, c.end(err)
 	}
@@ -124,8 +124,8 @@ func (c *baseCall) valueOf(entry *journal.Entry) (registry.JSON, error) {
 	case entry == c.written:
 		return c.writtenValue, nil
 	}
-	at := registry.ValueLocation{ProcessID: c.attempt.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.attempt.process.Life}
-	return c.attempt.shared.journals.cachedValue(entry.Large, func() (registry.JSON, error) { return c.download(at) })
+	at := registry.ValueLocation{ProcessID: c.attempt.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.attempt.Process.Life}
+	return c.attempt.Shared.Journals.CachedValue(entry.Large, func() (registry.JSON, error) { return c.download(at) })
 }
 
 func (c *baseCall) dueTime(timer journal.Path) (time.Time, error) {

@@ -22,10 +22,10 @@ func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
 }
 
 // newChild builds the registration of a child, except for its name.
-func (r *attempt) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
+func (a *attempt) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
 	var id string
 	inherit := func(child *registry.ProcessRegistration) {
-		jobs.Inherit(child, &r.process, nowMs())
+		jobs.Inherit(child, &a.Process, nowMs())
 		id = child.ID
 	}
 	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
@@ -38,13 +38,13 @@ func (r *attempt) newChild(kind string, input any, opts []Option) (registry.Proc
 	if rules.Merges(&child) {
 		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
 	}
-	err = jobs.Adopt(&child, &r.process)
+	err = jobs.Adopt(&child, &a.Process)
 	return child, err
 }
 
 // alterationOfChild returns how the input of a child changes when it is stored, or nil.
-func (r *attempt) alterationOfChild(kind string, input any) (altered *valuecheck.Alteration) {
-	if kind == r.Kind() {
+func (a *attempt) alterationOfChild(kind string, input any) (altered *valuecheck.Alteration) {
+	if kind == a.Kind() {
 		altered = valuecheck.AlterationOfInput(input)
 	} else {
 		altered = valuecheck.LossOf("input", input)
@@ -84,7 +84,7 @@ func (c *baseCall) childResult(ctx context.Context, start, outcome *journal.Entr
 	if err := c.attempt.readChildren(ctx, []string{start.Child}); err != nil {
 		return nil, c.workerError(err)
 	}
-	child := c.attempt.journal.children.finished[start.Child]
+	child := c.attempt.Journal.Children.Finished[start.Child]
 	if child == nil || child.Failed() {
 		return nil, c.missing(start.Path, "child's result")
 	}
@@ -95,6 +95,6 @@ func (c *baseCall) childResult(ctx context.Context, start, outcome *journal.Entr
 }
 
 // readChildren adds those of the children that have finished to the journal's cache.
-func (r *attempt) readChildren(ctx context.Context, ids []string) error {
-	return handlerError(r.lookUpChildren(ctx, ids))
+func (a *attempt) readChildren(ctx context.Context, ids []string) error {
+	return handlerError(a.LookUpChildren(ctx, ids))
 }

@@ -23,11 +23,11 @@ func (c *baseCall) decodeResult(t reflect.Type, entry *journal.Entry) (any, erro
 		return nil, err
 	}
 	value, err := c.decodeRecorded(t, entry, text)
-	if err != nil || entry.Sequence > c.attempt.journal.inherited || !valuecheck.TraitsOf(t).HoldsStruct {
+	if err != nil || entry.Sequence > c.attempt.Journal.Inherited || !valuecheck.TraitsOf(t).HoldsStruct {
 		return value, err
 	}
 	var renamed *valuecheck.Renaming
-	c.attempt.journal.unlocked(func() {
+	c.attempt.Journal.Unlocked(func() {
 		if valuecheck.HasUnknownFields(t, text) {
 			renamed = valuecheck.RenamingIn(t, text, valuecheck.Field.IsAlwaysEncoded)
 		}
@@ -48,13 +48,13 @@ func (c *baseCall) decodeReceived(t reflect.Type, path journal.Path, entry *jour
 }
 
 func (c *baseCall) decodeRecorded(t reflect.Type, entry *journal.Entry, text registry.JSON) (value any, err error) {
-	inherited, reshaped := entry.Sequence <= c.attempt.keptEvents(), false
-	c.attempt.journal.unlocked(func() {
+	inherited, reshaped := entry.Sequence <= c.attempt.KeptEvents(), false
+	c.attempt.Journal.Unlocked(func() {
 		value, err = c.decode(t, text)
 		reshaped = err == nil && inherited && valuecheck.HasUnknownFields(t, text)
 	})
 	if reshaped {
-		c.attempt.journal.reshaped = append(c.attempt.journal.reshaped, entry.Name)
+		c.attempt.Journal.Reshaped = append(c.attempt.Journal.Reshaped, entry.Name)
 	}
 	if err == nil {
 		if err := c.checkGenerated(t, fmt.Sprintf("the value of %q", cmp.Or(entry.Name, entry.Path.String())), text); err != nil {
@@ -66,7 +66,7 @@ func (c *baseCall) decodeRecorded(t reflect.Type, entry *journal.Entry, text reg
 	switch {
 	case inherited: // an operator is watching, and every further attempt would say the same
 		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
-	case entry.Kind == journal.KindResult && entry.Sequence > c.attempt.journal.inherited && rules.Strict(&c.attempt.process):
+	case entry.Kind == journal.KindResult && entry.Sequence > c.attempt.Journal.Inherited && rules.Strict(&c.attempt.Process):
 		// This very code has written it, so nothing has changed, and a retry cannot help.
 		err = Fail(FailureOutput, fmt.Errorf("%w. Correct the type and continue the job, with --from to run the step again", err))
 	case c.named:

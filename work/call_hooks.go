@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 func hooksOf(ctx context.Context) []Hooks {
@@ -53,19 +54,19 @@ func labelMap(labels []registry.Label) map[string]string {
 }
 
 // endSpawns tells the hooks that children were registered, or with an error that they never will be.
-func (p *handlerRun) endSpawns(children []journal.Write, err error) {
+func (h *handlerRun) endSpawns(children []journal.Write, err error) {
 	for _, w := range children {
-		ends := p.submitEnds[w.Child.ID]
+		ends := h.submitEnds[w.Child.ID]
 		if ends == nil {
 			continue
 		}
-		delete(p.submitEnds, w.Child.ID)
+		delete(h.submitEnds, w.Child.ID)
 		var job Job
 		if err == nil {
 			job = jobOf(registry.ProcessRecord{ProcessRegistration: *w.Child, CreatedAtMs: w.Entry.AtMs})
 			job.State = registry.StateRunning
 		}
-		p.attempt.journal.mu.afterUnlock(func() { ends.call(job, err) })
+		h.attempt.Journal.AfterUnlock(func() { ends.call(job, err) })
 	}
 }
 
@@ -73,15 +74,15 @@ func (p *handlerRun) endSpawns(children []journal.Write, err error) {
 type runEnds []func(Outcome, string, error)
 
 // beginHooks calls the Step hooks, or the Attempt hooks if step is nil.
-func (r *attempt) beginHooks(ctx context.Context, step *string) (context.Context, runEnds) {
+func (a *attempt) beginHooks(ctx context.Context, step *string) (context.Context, runEnds) {
 	var ends runEnds
-	for _, h := range r.hooks {
+	for _, h := range a.hooks {
 		var end func(Outcome, string, error)
 		switch {
 		case step == nil && h.Attempt != nil:
-			ctx, end = h.Attempt(ctx, r.public)
+			ctx, end = h.Attempt(ctx, a.public)
 		case step != nil && h.Step != nil:
-			ctx, end = h.Step(ctx, r.public, *step)
+			ctx, end = h.Step(ctx, a.public, *step)
 		}
 		if end != nil {
 			ends = append(ends, end)
@@ -113,17 +114,17 @@ func (c *baseCall) observeStep(ctx context.Context, name string, run func() (*jo
 	c.observed, err = step, errUnwound
 	defer func() {
 		outcome, code, cause := stepOutcome(entry, err)
-		c.attempt.journal.mu.afterUnlock(func() { step.ends.call(outcome, code, cause) })
+		c.attempt.Journal.AfterUnlock(func() { step.ends.call(outcome, code, cause) })
 	}()
 	return run()
 }
 
 // begin calls the Step hooks, and adds their values to the function's context. The step already counts
 // as running then, because the journal's lock must be free, and other calls may end the pass meanwhile.
-func (s *observedStep) begin(ctx context.Context, r *attempt) context.Context {
+func (s *observedStep) begin(ctx context.Context, a *attempt) context.Context {
 	var values context.Context
-	values, s.ends = r.beginHooks(s.ctx, &s.name)
-	return withValuesOf(ctx, values)
+	values, s.ends = a.beginHooks(s.ctx, &s.name)
+	return leasing.WithValuesOf(ctx, values)
 }
 
 // stepOutcome describes a run of a step's function that has led to an entry, or else to an error.

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (r *attempt) storeProgress(payload registry.JSON) error {
+func (a *attempt) storeProgress(payload registry.JSON) error {
 	var stored registry.ProcessEventAppendResult
 	// An error would fail the step that reports its progress, and so repeat it. So would a yield, in a
 	// handler without steps.
@@ -18,16 +18,16 @@ func (r *attempt) storeProgress(payload registry.JSON) error {
 		if caller := inspectStack(); caller.handler || caller.steps > 0 {
 			blocked = 1
 		}
-		r.tryLend(blockedAt, blocked)
-		return r.yielded.Load()
+		a.tryLend(blockedAt, blocked)
+		return a.Yielded.Load()
 	}
-	defer r.reclaimSlot()
-	err := r.awaitQuota(r.lease.Context(), onlyLend, func() (err error) {
-		stored, err = r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
+	defer a.ReclaimSlot()
+	err := a.AwaitQuota(a.Lease.Context(), onlyLend, func() (err error) {
+		stored, err = a.Lease.AppendEvent(a.Lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
 		return err
 	})
-	r.journal.noteOwnEvent(stored.Event.Sequence)
-	if err != nil && r.engine.runsOn() {
+	a.Journal.NoteOwnEvent(stored.Event.Sequence)
+	if err != nil && a.engine.runsOn() {
 		return nil
 	}
 	if journal.NeverStored(err) {

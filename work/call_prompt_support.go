@@ -12,16 +12,16 @@ import (
 
 // probePromptSupport returns a failure if the cluster is too old for the validation or the approvers of a
 // question. An older leader would store the question all the same, and then accept any answer.
-func (r *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
-	if prompt.Approvers != nil && !r.onlyReplays {
-		return r.probeApprovers(ctx) // a cluster that enforces those also validates
+func (a *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
+	if prompt.Approvers != nil && !a.OnlyReplays {
+		return a.probeApprovers(ctx) // a cluster that enforces those also validates
 	}
 	if !prompt.Validated {
 		return nil, nil
 	}
 	err = registry.ErrUnsupported
-	if questions, ok := r.worker.registry.(registry.Questions); ok {
-		_, err = questions.ListQuestions(ctx, registry.QuestionFilter{ProcessID: r.ID()}, registry.PageRequest{Size: 1})
+	if questions, ok := a.worker.registry.(registry.Questions); ok {
+		_, err = questions.ListQuestions(ctx, registry.QuestionFilter{ProcessID: a.ID()}, registry.PageRequest{Size: 1})
 	}
 	if errors.Is(err, registry.ErrUnsupported) {
 		return Code(FailureUnsupported, errors.New("a validated question needs storage format 4: upgrade all nodes")), nil
@@ -29,8 +29,8 @@ func (r *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt
 	return nil, err
 }
 
-func (r *attempt) probeApprovers(ctx context.Context) (failure, err error) {
-	cluster, ok := r.worker.registry.(interface {
+func (a *attempt) probeApprovers(ctx context.Context) (failure, err error) {
+	cluster, ok := a.worker.registry.(interface {
 		ClusterStatus(context.Context) (registry.ClusterStatus, error)
 	})
 	if !ok {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 func (p *Prompt) encode() (stored *journal.Prompt, err error) {
@@ -100,8 +101,8 @@ func isEmpty(value any) bool {
 // checkEnforced ends the attempt if the leader may ignore the prompt's validation or approvers.
 func (c *baseCall) checkEnforced(ctx context.Context, prompt *journal.Prompt) (err error) {
 	var failure error
-	c.attempt.journal.unlocked(func() {
-		err = retryWhileTrusted(c.attempt.whileLeased(ctx), c.attempt.lease, func(ctx context.Context) (err error) {
+	c.attempt.Journal.Unlocked(func() {
+		err = leasing.RetryWhileTrusted(c.attempt.WhileLeased(ctx), c.attempt.Lease, func(ctx context.Context) (err error) {
 			failure, err = c.attempt.probePromptSupport(ctx, prompt)
 			return err
 		})
@@ -120,8 +121,8 @@ type round struct {
 }
 
 // send sends the round unless its time is over, and returns its deadline.
-func (r round) send(ctx context.Context, run *attempt, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
-	if !journal.KeepsDeadline(&run.process, r.n, previous.untilMs) {
+func (r round) send(ctx context.Context, a *attempt, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
+	if !journal.KeepsDeadline(&a.Process, r.n, previous.untilMs) {
 		return now.Add(within).UnixMilli(), send(ctx, r.number)
 	}
 	if now.UnixMilli() >= previous.untilMs {

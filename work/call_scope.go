@@ -32,22 +32,22 @@ func (s *stepFunction) checkKeyIsCurrent() {
 	if !s.call.over.Load() {
 		return
 	}
-	p := s.handler
-	p.attempt.journal.mu.Lock()
-	defer p.attempt.journal.mu.Unlock()
-	if p.stop != nil || p.replay.Outcome(s.path) == nil {
+	h := s.handler
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
+	if h.stop != nil || h.replay.Outcome(s.path) == nil {
 		return
 	}
 	message := fmt.Sprintf("the idempotency key of step %q was read after the step had finished: "+
 		"call work.IdempotencyKey in the function of each step, with the context that it received", s.path)
 	// Only the stack shows that the key serves another step. A goroutine that works for later steps looks like a
 	// harmless one that its step has left behind, such as the loser of a hedged request.
-	if inspectStack().steps == 0 || !rules.Strict(&p.attempt.process) {
-		p.attempt.warn(rules.WarningStaleKey, message)
+	if inspectStack().steps == 0 || !rules.Strict(&h.attempt.Process) {
+		h.attempt.Warn(rules.WarningStaleKey, message)
 		return
 	}
-	for running := range p.running {
+	for running := range h.running {
 		running.stopped = true // its result may be the response to another step's request
 	}
-	p.halt(Fail(FailureInvalidStep, errors.New(message)))
+	h.halt(Fail(FailureInvalidStep, errors.New(message)))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // This file runs a step's function once, and turns its outcome into an entry of the journal.
@@ -63,7 +64,7 @@ type stepFunction struct {
 	source  string
 	streams []string
 	// meter is nil for a plain handler and for a deprecated Step.
-	meter  *meter
+	meter  *leasing.Meter
 	began  time.Time
 	tookMs uint64
 	// stopped is set when the attempt has ended in a way that makes the function's outcome worthless.
@@ -126,8 +127,8 @@ func (c *baseCall) runStep(ctx context.Context, s *stepFunction, name string, in
 		}
 		delete(c.handler.running, s)
 	}()
-	c.attempt.journal.unlocked(func() {
-		c.attempt.reclaimSlot() // another branch may have lent it meanwhile
+	c.attempt.Journal.Unlocked(func() {
+		c.attempt.ReclaimSlot() // another branch may have lent it meanwhile
 		if c.observed != nil {
 			ctx = c.observed.begin(ctx, c.attempt)
 		}
@@ -140,13 +141,13 @@ func (c *baseCall) runStep(ctx context.Context, s *stepFunction, name string, in
 // watchTimeout warns if a step's function outlasts its timeout, until stop is called. The step cannot be
 // retried meanwhile, because the two runs would overlap.
 func (c *baseCall) watchTimeout(s *stepFunction, timeout time.Duration) (stop func() bool) {
-	r := c.attempt
+	a := c.attempt
 	// A longer timeout would overflow.
-	return time.AfterFunc(min(timeout, longestDelay)+r.worker.stopTimeout, func() {
-		r.journal.mu.Lock()
-		defer r.journal.mu.Unlock()
+	return time.AfterFunc(min(timeout, longestDelay)+a.worker.stopTimeout, func() {
+		a.Journal.Lock()
+		defer a.Journal.Unlock()
 		if !s.returned {
-			r.warn(rules.WarningStepHung, fmt.Sprintf("step %q has not returned after its timeout: "+
+			a.Warn(rules.WarningStepHung, fmt.Sprintf("step %q has not returned after its timeout: "+
 				"make its function respect its context, and give the job a work.AttemptTimeout", s.path))
 		}
 	}).Stop
@@ -184,7 +185,7 @@ func (c *baseCall) failureEntry(s *stepFunction, err error, timedOut bool, o ste
 
 func (c *baseCall) logRetry(entry *journal.Entry) {
 	if entry.Kind == journal.KindRetry && entry.Error != nil {
-		c.attempt.logAfterUnlock(slog.LevelWarn, "step failed; will retry", "step", entry.Path.String(), "attempts", entry.Attempts,
+		c.attempt.LogAfterUnlock(slog.LevelWarn, "step failed; will retry", "step", entry.Path.String(), "attempts", entry.Attempts,
 			"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
 	}
 }

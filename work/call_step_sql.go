@@ -27,24 +27,24 @@ const (
 )
 
 // rowOf identifies the row of the SQL step at path.
-func (r *attempt) rowOf(path journal.Path) registry.StoredStep {
-	id, epoch := rules.KeyScope(&r.process)
-	path += r.journal.entries.KeySuffix(&r.process, path)
-	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: r.ID(), Path: string(path)}
+func (a *attempt) rowOf(path journal.Path) registry.StoredStep {
+	id, epoch := rules.KeyScope(&a.Process)
+	path += a.Journal.Entries.KeySuffix(&a.Process, path)
+	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: a.ID(), Path: string(path)}
 }
 
 // fingerprint identifies the job's input, and the signals and answers that it has taken.
-func (r *attempt) fingerprint() string {
-	return strconv.FormatUint(journal.Fingerprint("", journal.Input(r.process.Input))^r.journal.entries.Fingerprint(), 10)
+func (a *attempt) fingerprint() string {
+	return strconv.FormatUint(journal.Fingerprint("", journal.Input(a.Process.Input))^a.Journal.Entries.Fingerprint(), 10)
 }
 
 // checkHistory returns an error that must end the attempt if a result may belong to a message that a restore has
 // lost. Within one cluster it cannot: there, a fingerprint differs only by what other branches have taken since.
-func (r *attempt) checkHistory(ctx context.Context, row registry.StoredStep, fingerprint string, result *jobs.StepResult) error {
+func (a *attempt) checkHistory(ctx context.Context, row registry.StoredStep, fingerprint string, result *jobs.StepResult) error {
 	if result == nil || result.ClusterID == "" || result.Fingerprint == fingerprint {
 		return nil
 	}
-	_, clusterID, err := r.checkFence(r.whileLeased(ctx))
+	_, clusterID, err := a.CheckFence(a.WhileLeased(ctx))
 	if err != nil || clusterID == result.ClusterID {
 		return err
 	}
@@ -116,8 +116,8 @@ var errUnconfirmed = errors.New("the cluster has not confirmed the lease in time
 
 // endFromStep is end for the wrapper of a step's function, which does not hold the journal's lock.
 func (c *baseCall) endFromStep(s *stepFunction, reason error) error {
-	c.attempt.journal.mu.Lock()
-	defer c.attempt.journal.mu.Unlock()
+	c.attempt.Journal.Lock()
+	defer c.attempt.Journal.Unlock()
 	s.stopped = true
 	return c.end(reason)
 }
@@ -128,8 +128,8 @@ func (c *baseCall) endFromStep(s *stepFunction, reason error) error {
 // either the successor waits for its transaction, or this check fails. The row alone cannot hold off a
 // stale worker, because the relay deletes it.
 func (c *baseCall) confirmLease(ctx context.Context, s *stepFunction) (string, uint64, error) {
-	r := c.attempt
-	status, clusterID, err := r.checkFence(ctx)
+	a := c.attempt
+	status, clusterID, err := a.CheckFence(ctx)
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
 		<-ctx.Done() // gRPC may notice the deadline first
 	}
@@ -141,7 +141,7 @@ func (c *baseCall) confirmLease(ctx context.Context, s *stepFunction) (string, u
 	case !status.Live:
 		err = client.ErrLeaseLost
 	default:
-		err = r.abortReason()
+		err = a.abortReason()
 	}
 	if err != nil {
 		return "", 0, c.endFromStep(s, err)
@@ -151,15 +151,15 @@ func (c *baseCall) confirmLease(ctx context.Context, s *stepFunction) (string, u
 
 // encodeForCommit returns an error if the transaction must not commit.
 func (c *baseCall) encodeForCommit(s *stepFunction, value any, o stepOptions) (registry.JSON, error) {
-	c.attempt.journal.mu.Lock()
-	defer c.attempt.journal.mu.Unlock()
+	c.attempt.Journal.Lock()
+	defer c.attempt.Journal.Unlock()
 	if s.stopped { // the function has ignored the error of an inner call
 		return nil, c.stopError()
 	}
 	text, err := c.encodeResult(s, value, o.result)
 	if err == nil {
 		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.handler.replay.LastFailure(), Cleanup: c.cleanup}
-		entry.Settlement = s.meter.settlement()
+		entry.Settlement = s.meter.Settlement()
 		err = jobs.CheckSQLResult(entry)
 	}
 	if err != nil {
@@ -189,7 +189,7 @@ func (c *baseCall) preferCommitted(ctx context.Context, entry *journal.Entry, o 
 // findResult returns the result of a SQL step or nil, even if ctx is done. An error ends the attempt.
 func (c *baseCall) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (result *jobs.StepResult, err error) {
 	row, fingerprint := c.attempt.rowOf(path), c.attempt.fingerprint()
-	c.attempt.journal.unlocked(func() {
+	c.attempt.Journal.Unlocked(func() {
 		result, err = c.attempt.retryFind(ctx, database, row)
 		if err == nil {
 			err = c.attempt.checkHistory(ctx, row, fingerprint, result)
@@ -201,8 +201,8 @@ func (c *baseCall) findResult(ctx context.Context, database jobs.StepDatabase, p
 	return result, nil
 }
 
-func (r *attempt) retryFind(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep) (*jobs.StepResult, error) {
-	ctx, began := r.whileLeased(ctx), time.Now()
+func (a *attempt) retryFind(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep) (*jobs.StepResult, error) {
+	ctx, began := a.WhileLeased(ctx), time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		try, cancel := context.WithTimeout(ctx, findTimeout)
 		result, err := database.Find(try, row)
@@ -210,7 +210,7 @@ func (r *attempt) retryFind(ctx context.Context, database jobs.StepDatabase, row
 		if _, endsAttempt := err.(*jobs.Failure); err == nil || endsAttempt {
 			return result, handlerError(err)
 		}
-		if reason := r.abortReason(); reason != nil {
+		if reason := a.abortReason(); reason != nil {
 			return nil, reason
 		}
 		if time.Since(began) >= findPatience || !retry.Sleep(ctx, pause) {

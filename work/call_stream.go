@@ -29,15 +29,15 @@ type failedWriter struct{ err error }
 func (w failedWriter) Write([]byte) (int, error) { return 0, w.err }
 
 // stepOf returns the step of this attempt whose function has received ctx, or nil.
-func (r *attempt) stepOf(ctx context.Context) *stepFunction {
-	if s := scopeOf(ctx).step; s != nil && s.depth > 0 && s.handler.attempt == r {
+func (a *attempt) stepOf(ctx context.Context) *stepFunction {
+	if s := scopeOf(ctx).step; s != nil && s.depth > 0 && s.handler.attempt == a {
 		return s
 	}
 	return nil
 }
 
 // logHandler returns the handler for the job's lines in the worker's log.
-func (r *attempt) logHandler() slog.Handler { return r.worker.logger.With("job", r.ID()).Handler() }
+func (a *attempt) logHandler() slog.Handler { return a.worker.logger.With("job", a.ID()).Handler() }
 
 // maxTextBytes leaves room for invalid bytes, whose replacement is three times as long.
 const maxTextBytes = registry.MaxStreamWriteBytes / 8
@@ -48,7 +48,7 @@ func (w *streamWriter) Write(p []byte) (int, error) { return w.writeInParts(p, w
 func (w *streamWriter) writeInParts(p []byte, write func([]byte) error) (n int, err error) {
 	a := w.step.handler.attempt
 	for part := range slices.Chunk(p, maxTextBytes) {
-		if err := cmp.Or(write(part), a.awaitOutbox()); err != nil && !a.engine.runsOn() {
+		if err := cmp.Or(write(part), a.AwaitOutbox()); err != nil && !a.engine.runsOn() {
 			return n, err
 		}
 		n += len(part)
@@ -58,8 +58,8 @@ func (w *streamWriter) writeInParts(p []byte, write func([]byte) error) (n int, 
 
 func (w *streamWriter) write(data []byte) error {
 	s, a := w.step, w.step.handler.attempt
-	a.journal.mu.Lock()
-	defer a.journal.mu.Unlock()
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
 	text, err := w.accept(data)
 	if text == "" {
 		return err
@@ -68,22 +68,22 @@ func (w *streamWriter) write(data []byte) error {
 	if first {
 		s.streams = append(s.streams, w.name)
 	}
-	a.queueText(registry.StreamText{Stream: w.name, Source: s.source, Text: text, First: first})
+	a.QueueText(registry.StreamText{Stream: w.name, Source: s.source, Text: text, First: first})
 	return nil
 }
 
 // accept returns the characters that data completes, if the function may write. It expects the journal's lock.
 func (w *streamWriter) accept(data []byte) (string, error) {
-	s, p := w.step, w.step.handler
+	s, h := w.step, w.step.handler
 	misuse := rules.ValidateStreamName(w.name)
-	if !w.lenient && len(p.running) > s.depth && inspectStack().steps > s.depth {
+	if !w.lenient && len(h.running) > s.depth && inspectStack().steps > s.depth {
 		misuse = fmt.Errorf("stream %q is written inside a step with a writer from an outer context: call work.Stream with the context that the step's function received", w.name)
 	}
 	switch {
-	case s.returned || p.returned:
+	case s.returned || h.returned:
 		return "", errReturned
 	case misuse != nil:
-		return "", p.failSteps(Fail(FailureInvalidStep, misuse))
+		return "", h.failSteps(Fail(FailureInvalidStep, misuse))
 	}
 	data = append(w.partial, data...)
 	whole := completeRunes(data)

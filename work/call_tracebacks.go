@@ -51,7 +51,7 @@ func callStack(function any) string {
 		var frame runtime.Frame
 		frame, more = frames.Next()
 		hidden := func(prefix string) bool { return strings.HasPrefix(frame.Function, prefix) }
-		if !slices.ContainsFunc([]string{ours + ".", ours + "/worksql.", ours + "/internal/workflow.", "runtime.", "runtime/"}, hidden) {
+		if !slices.ContainsFunc([]string{ours + ".", ours + "/worksql.", ours + "/internal/workflow.", ours + "/internal/leasing.", "runtime.", "runtime/"}, hidden) {
 			fmt.Fprintf(&text, "%s\n\t%s:%d\n", frame.Function, frame.File, frame.Line)
 		}
 	}

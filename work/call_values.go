@@ -17,7 +17,7 @@ import (
 // encodeResult returns an error if a result must not be stored, and warns if it loses something.
 func (c *baseCall) encodeResult(s *stepFunction, value any, declared reflect.Type) (text registry.JSON, err error) {
 	var altered *valuecheck.Alteration
-	c.attempt.journal.unlocked(func() {
+	c.attempt.Journal.Unlocked(func() {
 		if text, err = journal.Marshal(value); err == nil {
 			altered = valuecheck.AlterationOf("result", value, declared, text)
 		}
@@ -35,24 +35,24 @@ func (c *baseCall) encodeResult(s *stepFunction, value any, declared reflect.Typ
 }
 
 // tolerate warns of an alteration, if there is one, or returns an error if that is not enough.
-func (p *handlerRun) tolerate(subject string, altered *valuecheck.Alteration) error {
+func (h *handlerRun) tolerate(subject string, altered *valuecheck.Alteration) error {
 	switch {
 	case altered == nil:
 		return nil
-	case altered.Wrong || rules.Strict(&p.attempt.process) && !altered.Doubtful:
+	case altered.Wrong || rules.Strict(&h.attempt.Process) && !altered.Doubtful:
 		return errors.New(altered.What)
 	}
-	p.attempt.warn(rules.WarningValueChanged, fmt.Sprintf("%s changes when it is stored: %s", subject, altered.What))
+	h.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("%s changes when it is stored: %s", subject, altered.What))
 	return nil
 }
 
 // decodeInput keeps the numbers in interface values exact if the handler has a version. Other handlers
 // may expect the float64 that 0.3.0 gave them.
-func decodeInput[In any](r *attempt, text registry.JSON) (in In, err error) {
+func decodeInput[In any](a *attempt, text registry.JSON) (in In, err error) {
 	t := reflect.TypeFor[In]()
 	generated := valuecheck.GeneratedIn(t, text) // first, because an UnmarshalJSON may change text
 	var rounded string
-	if valuecheck.TraitsOf(t).HoldsInterface && r.engine.declaresVersion() {
+	if valuecheck.TraitsOf(t).HoldsInterface && a.engine.declaresVersion() {
 		err = valuecheck.DecodeExactly(text, &in)
 	} else {
 		rounded = valuecheck.RoundingIn(t, text)
@@ -61,18 +61,18 @@ func decodeInput[In any](r *attempt, text registry.JSON) (in In, err error) {
 	if err != nil {
 		return in, fmt.Errorf("cannot decode input into %T: %w", in, err)
 	}
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
-	r.suspectRenaming("the input", t, text)
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
+	a.suspectRenaming("the input", t, text)
 	if rounded != "" || generated != nil { // a warning is an entry of the journal
-		if err := r.readJournal(r.lease.Context(), 1); err != nil {
+		if err := a.ReadJournal(a.Lease.Context(), 1); err != nil {
 			return in, err
 		}
 	}
 	if rounded != "" {
-		r.warn(rules.WarningValueChanged, "the input "+rounded+", or give the handler a version")
+		a.Warn(rules.WarningValueChanged, "the input "+rounded+", or give the handler a version")
 	}
-	return in, r.tolerateGenerated("the input", generated)
+	return in, a.tolerateGenerated("the input", generated)
 }
 
 // checkGenerated ends the attempt of a strict job if a replay would decode text to another value.
@@ -81,7 +81,7 @@ func (c *baseCall) checkGenerated(t reflect.Type, subject string, text registry.
 		return nil
 	}
 	var generated *valuecheck.Change
-	c.attempt.journal.unlocked(func() { generated = valuecheck.GeneratedIn(t, text) })
+	c.attempt.Journal.Unlocked(func() { generated = valuecheck.GeneratedIn(t, text) })
 	if err := c.attempt.tolerateGenerated(subject, generated); err != nil {
 		return c.end(err)
 	}
@@ -90,7 +90,7 @@ func (c *baseCall) checkGenerated(t reflect.Type, subject string, text registry.
 
 // tolerateGenerated warns of a generated part, if there is one, or returns an error if that is not
 // enough. It expects the journal's lock.
-func (r *attempt) tolerateGenerated(subject string, generated *valuecheck.Change) error {
+func (a *attempt) tolerateGenerated(subject string, generated *valuecheck.Change) error {
 	if generated == nil {
 		return nil
 	}
@@ -98,16 +98,16 @@ func (r *attempt) tolerateGenerated(subject string, generated *valuecheck.Change
 		subject += " at " + generated.At
 	}
 	message := subject + " " + valuecheck.GeneratedProblem
-	if generated.Certain && rules.Strict(&r.process) {
+	if generated.Certain && rules.Strict(&a.Process) {
 		return Fail(FailureOutput, errors.New(message))
 	}
-	r.warn(rules.WarningValueChanged, message)
+	a.Warn(rules.WarningValueChanged, message)
 	return nil
 }
 
 // checkedSuccess returns the output for a handler's result, which is a failure if a strict job would
 // lose data.
-func (p *handlerRun) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
+func (h *handlerRun) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
 	output := success(value)
 	if output.Kind != registry.OutputSuccess {
 		return output, nil
@@ -119,12 +119,12 @@ func (p *handlerRun) checkedSuccess(value any) (registry.ProcessAwaitOutput, err
 	if altered == nil {
 		return output, nil
 	}
-	p.attempt.journal.mu.Lock()
-	defer p.attempt.journal.mu.Unlock()
-	if err := p.attempt.readJournal(p.attempt.lease.Context(), 1); err != nil { // a warning is an entry of the journal
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
+	if err := h.attempt.ReadJournal(h.attempt.Lease.Context(), 1); err != nil { // a warning is an entry of the journal
 		return registry.ProcessAwaitOutput{}, err
 	}
-	if err := p.tolerate("the handler's result", altered); err != nil {
+	if err := h.tolerate("the handler's result", altered); err != nil {
 		return journal.Failed(FailureOutput, "the handler's result cannot be stored: "+err.Error()), nil
 	}
 	return output, nil
@@ -138,29 +138,29 @@ func (c *baseCall) checkRenaming(step string, renamed *valuecheck.Renaming) erro
 	}
 	message := renamed.Describe(fmt.Sprintf("the recorded result of step %q", step)) +
 		": keep the old JSON name, or declare both fields until these jobs have finished"
-	if rules.Strict(&c.attempt.process) {
+	if rules.Strict(&c.attempt.Process) {
 		return c.end(Code(FailureStepChanged, errors.New(message)))
 	}
 	c.attempt.reportRenaming(message)
-	c.attempt.warn(rules.WarningValueChanged, message)
+	c.attempt.Warn(rules.WarningValueChanged, message)
 	return nil
 }
 
 // suspectRenaming looks for a renaming in a value that other code has written. That code may always have
 // sent other fields, so only a deploy check and a replay test report it. It expects the journal's lock.
-func (r *attempt) suspectRenaming(subject string, t reflect.Type, text registry.JSON) {
-	if !r.onlyReplays {
+func (a *attempt) suspectRenaming(subject string, t reflect.Type, text registry.JSON) {
+	if !a.OnlyReplays {
 		return
 	}
 	if renamed := valuecheck.RenamingIn(t, text, valuecheck.Field.IsRequired); renamed != nil {
-		r.reportRenaming(renamed.Describe(subject) + ": if it was renamed, keep the old JSON name; if it is optional, tag it omitzero")
+		a.reportRenaming(renamed.Describe(subject) + ": if it was renamed, keep the old JSON name; if it is optional, tag it omitzero")
 	}
 }
 
-func (r *attempt) reportRenaming(message string) {
-	if check := r.worker.checking; check != nil {
+func (a *attempt) reportRenaming(message string) {
+	if check := a.worker.checking; check != nil {
 		check.observed.Renamed = message
-	} else if r.worker.dryRun != nil && rules.Strict(&r.process) { // a replay test that passed in 0.3.0 must still pass
-		r.worker.dryRun.Renamed(message)
+	} else if a.worker.dryRun != nil && rules.Strict(&a.Process) { // a replay test that passed in 0.3.0 must still pass
+		a.worker.dryRun.Renamed(message)
 	}
 }

@@ -204,14 +204,14 @@ func (c *call) awaitAlignment(step string) error {
 		if waited >= alignmentTime {
 			return c.end(divergence{diverging})
 		}
-		c.run.journal.unlocked(func() { time.Sleep(interval) })
+		c.run.Journal.Unlocked(func() { time.Sleep(interval) })
 	}
 }
 
 // warnOfFailedStep is called when the handler carries on, which it may do after a failed Step.
 func (p *pass) warnOfFailedStep() {
 	if p.failedStep != "" {
-		p.run.warnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", p.failedStep)
+		p.run.WarnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", p.failedStep)
 		p.failedStep = ""
 	}
 }

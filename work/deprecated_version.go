@@ -69,8 +69,8 @@ func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint
 		return nil, err
 	}
 	// After a plain continue this is no first run: the previous generation may have stopped anywhere.
-	job := &c.run.process
-	first := (c.run.number == 1 || c.run.startedHere()) && journal.BeginsEpoch(job)
+	job := &c.run.Process
+	first := (c.run.Number == 1 || c.run.startedHere()) && journal.BeginsEpoch(job)
 	value := fmt.Sprint(c.replay.Version(latest, first || c.beyond))
 	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
 	c.pin() // a later attempt may get 0

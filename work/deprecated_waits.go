@@ -70,7 +70,7 @@ func Sleep(ctx context.Context, run *Run, d time.Duration) error {
 	})
 	untilMs := uint64(max(0, until))
 	if err == nil {
-		_, err = c.awaitReady(ctx, func(*call) progress { return progressOf(jobs.CheckTimer("", untilMs, c.run.journal.nowMs())) })
+		_, err = c.awaitReady(ctx, func(*call) progress { return progressOf(jobs.CheckTimer("", untilMs, c.run.Journal.NowMs())) })
 	}
 	if err == nil {
 		c.passedWait(untilMs)
@@ -127,8 +127,8 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 // passedWait notes that the handler got past a deprecated wait whose condition was met at a time.
 // Such a wait records no outcome, so only the time shows that no earlier attempt got past it.
 func (p *pass) passedWait(metAtMs uint64) {
-	if previous := journal.PreviousLease(&p.run.process); previous.EndedAtMs > 0 && metAtMs > previous.EndedAtMs {
-		p.run.journal.progressed = true
+	if previous := journal.PreviousLease(&p.run.Process); previous.EndedAtMs > 0 && metAtMs > previous.EndedAtMs {
+		p.run.Journal.Progressed = true
 		p.passFrontier()
 	}
 }

@@ -120,7 +120,7 @@ func TestDrain_AbandonsAHandlerThatDoesNotStop(t *testing.T) {
 	if got := w.Drained(); !slices.Equal(got.Running, []string{"p"}) {
 		t.Errorf("drained: %+v", got)
 	}
-	if lease := b.lease("p"); lease == nil || lease.LeaseToken != run.attempt.granted.LeaseToken {
+	if lease := b.lease("p"); lease == nil || lease.LeaseToken != run.attempt.Granted.LeaseToken {
 		t.Errorf("its lease is %+v", lease)
 	}
 	if err := run.Lease().Err(); !errors.Is(err, client.ErrLeaseClosed) {

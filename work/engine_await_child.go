@@ -48,7 +48,7 @@ func awaitOutput(ctx context.Context, run *plainRun, id string, siblings []strin
 		w := &wait{Condition: jobs.Condition{JobID: id}, siblings: siblings, ready: func() bool { return child.Status.AwaitOutput != nil }}
 		w.poll = func() {
 			var latest registry.ProcessRecord
-			run.journal.unlocked(func() { latest, _ = getJob(ctx, run.worker.registry, id) })
+			run.Journal.Unlocked(func() { latest, _ = getJob(ctx, run.worker.registry, id) })
 			child = latest
 		}
 		if err := c.awaitEvent(ctx, w); err != nil {
@@ -65,13 +65,13 @@ func awaitOutput(ctx context.Context, run *plainRun, id string, siblings []strin
 // checkDeadlock returns an error if a job, or one of the siblings that the suspension also waits for,
 // cannot start before this one has finished.
 func (r *plainRun) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, siblings []string) error {
-	err := jobs.CheckDeadlock(ctx, r.worker.registry, &r.process, child)
-	if mayHoldKey := r.process.Serial != nil || r.process.Parent != nil; err != nil || siblings == nil || !mayHoldKey {
+	err := jobs.CheckDeadlock(ctx, r.worker.registry, &r.Process, child)
+	if mayHoldKey := r.Process.Serial != nil || r.Process.Parent != nil; err != nil || siblings == nil || !mayHoldKey {
 		return err
 	}
 	for sibling, err := range r.causedJobs(ctx) {
 		if err == nil && sibling.SerialWait != nil && slices.Contains(siblings, sibling.ID) {
-			err = jobs.CheckDeadlock(ctx, r.worker.registry, &r.process, &sibling)
+			err = jobs.CheckDeadlock(ctx, r.worker.registry, &r.Process, &sibling)
 		}
 		if err != nil {
 			return err
@@ -84,6 +84,6 @@ func (r *plainRun) checkDeadlock(ctx context.Context, child *registry.ProcessRec
 func (r *plainRun) causedJobs(ctx context.Context) iter.Seq2[registry.ProcessRecord, error] {
 	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		page.Size = registry.MaxPageSize
-		return r.worker.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}, page)
+		return r.worker.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.Process.ID}, page)
 	})
 }

@@ -55,7 +55,7 @@ func (r *plainRun) shouldContinueAsNew(ctx context.Context, name string) (bool, 
 		return false, err
 	}
 	path, caughtUp := c.scope.Child(name), c.replay.CaughtUp()
-	if !caughtUp && !c.replay.Has(path) && !rules.Strict(&r.process) {
+	if !caughtUp && !c.replay.Has(path) && !rules.Strict(&r.Process) {
 		return false, nil // a deploy has added the call to turns that are over
 	}
 	long := caughtUp && !c.replay.Has(path) && c.replay.Long()

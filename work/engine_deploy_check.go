@@ -51,7 +51,7 @@ func (c *call) stopAfterLastCall() error {
 
 // note takes the end of the last pass.
 func (check *jobCheck) note(p *pass, err error) {
-	if p.run.readJournal(p.run.lease.Context(), 1) != nil {
+	if p.run.ReadJournal(p.run.Lease.Context(), 1) != nil {
 		return
 	}
 	if p.replay == nil {

@@ -34,7 +34,7 @@ func (c *call) noteDropped(ctx context.Context, name string, err error) {
 		return
 	}
 	if c.pass.returned { // the job may have finished
-		c.run.warnOnce("call was dropped because its handler has returned: wait for its goroutines", name)
+		c.run.WarnOnce("call was dropped because its handler has returned: wait for its goroutines", name)
 		return
 	}
 	c.run.warnOfDropped([]string{string(s.path.Child(name))})
@@ -45,7 +45,7 @@ func (c *call) noteDropped(ctx context.Context, name string, err error) {
 // all its items with that context, which is no mistake.
 func (c *call) warnIfCanceled(path journal.Path) {
 	if c.cleanup && !c.wasLive && c.item == nil && !c.orderOf(c.step).Knows(path) && !c.replay.Has(path) {
-		c.run.warn(rules.WarningStepDropped, fmt.Sprintf("step %q did not start, because the job is canceled: "+
+		c.run.Warn(rules.WarningStepDropped, fmt.Sprintf("step %q did not start, because the job is canceled: "+
 			"if it is part of a cleanup, call it with context.WithoutCancel", path))
 	}
 }

@@ -147,7 +147,7 @@ func (f *plainFuture) outcome(ctx context.Context, c *call) (outcome *journal.En
 	case err == errInterrupted:
 		err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
 	case err == ErrWaiting && ownDeadline(ctx, c.step.ctx):
-		c.run.warnOnce("a context deadline does not limit a wait that suspends the job: use work.Select with a work.Timer", f.path.String())
+		c.run.WarnOnce("a context deadline does not limit a wait that suspends the job: use work.Select with a work.Timer", f.path.String())
 	}
 	f.err, f.awaitedIn = err, c.step
 	return outcome, err
@@ -349,6 +349,6 @@ func (c *call) skip(ctx context.Context, offer *journal.Entry, why error) error 
 	if !c.named && c.replay.MovedPast(offer) {
 		return why
 	}
-	c.run.logAfterUnlock(slog.LevelWarn, "skipping a signal or answer that does not decode", "error", why)
+	c.run.LogAfterUnlock(slog.LevelWarn, "skipping a signal or answer that does not decode", "error", why)
 	return c.record(ctx, jobs.Skipped(offer, why.Error()))
 }

@@ -244,13 +244,13 @@ func (g *group) recordChildren(ctx context.Context, c *call) error {
 		if m.child == nil || m.recorded(c) != nil || seen[m] {
 			continue
 		}
-		if child := c.run.journal.children.finished[m.child.Child]; child != nil && (child.Failed() || m.child.Detached) {
+		if child := c.run.Journal.Children.Finished[m.child.Child]; child != nil && (child.Failed() || m.child.Detached) {
 			writes, seen[m] = append(writes, journal.Write{Entry: child.Outcome(m.path, m.child)}), true
 		}
 	}
 	slices.SortStableFunc(writes, func(a, b journal.Write) int { return cmp.Compare(a.Entry.EndedMs, b.Entry.EndedMs) })
-	j := &c.run.journal
-	return j.exclusively(c.run.failing, func() error {
+	j := &c.run.Journal
+	return j.Exclusively(c.run.failing, func() error {
 		for len(writes) > 0 {
 			written, err := c.run.recordSome(ctx, writes)
 			if err != nil {
@@ -288,7 +288,7 @@ func (g *group) joinChildren(c *call) (ids []string) {
 		}
 		if m.recorded(c) == nil {
 			m.implied = &journal.Entry{Kind: journal.KindJoined, Path: m.path}
-			if child := c.run.journal.children.finished[m.child.Child]; child != nil {
+			if child := c.run.Journal.Children.Finished[m.child.Child]; child != nil {
 				m.implied.EndedMs = child.EndedAtMs
 			}
 		}

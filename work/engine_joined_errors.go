@@ -39,7 +39,7 @@ func (r *plainRun) logIgnored(err error) {
 		return postpones(link) || link == context.Canceled || recorded
 	})
 	if others != nil {
-		r.worker.logger.Warn("ignoring an error that was joined with a suspension or a snooze", "job", r.process.ID, "error", others)
+		r.worker.logger.Warn("ignoring an error that was joined with a suspension or a snooze", "job", r.Process.ID, "error", others)
 	}
 }
 

@@ -70,8 +70,8 @@ func (r *plainRun) runMap(ctx context.Context, name string, count, limit int, it
 // mayProceedIn is mayProceed for the scope of ctx. Skipping a scope skips its calls, so it too must wake a
 // suspended job, and keep the steps around it from being recorded.
 func (r *plainRun) mayProceedIn(ctx context.Context) error {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
+	r.Journal.Lock()
+	defer r.Journal.Unlock()
 	s := plainScopeOf(ctx)
 	step := cmp.Or(s.step, &r.pass.root)
 	c := step.newCall(deprecatedCall)

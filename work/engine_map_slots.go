@@ -39,8 +39,8 @@ type mapItem struct {
 
 // openSlots returns the slots of a Map with the scope of ctx. The caller must close them.
 func (r *plainRun) openSlots(ctx context.Context, limit int) *mapSlots {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
+	r.Journal.Lock()
+	defer r.Journal.Unlock()
 	s := plainScopeOf(ctx)
 	if s.step == nil || s.step.pass.run != r {
 		s.step, s.item = &r.pass.root, nil
@@ -51,9 +51,9 @@ func (r *plainRun) openSlots(ctx context.Context, limit int) *mapSlots {
 }
 
 func (m *mapSlots) close() {
-	j := &m.step.pass.run.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j := &m.step.pass.run.Journal
+	j.Lock()
+	defer j.Unlock()
 	m.step.maps = slices.DeleteFunc(m.step.maps, func(other *mapSlots) bool { return other == m })
 	if m.outer != nil && m.outer.calls == 0 && m.outer.slots.running[m.outer] {
 		m.step.beginReaction(reactor{item: m.outer})
@@ -62,14 +62,14 @@ func (m *mapSlots) close() {
 
 // acquire returns when the next item may start. It returns nil if waiting items have all slots.
 func (m *mapSlots) acquire() *mapItem {
-	j := &m.step.pass.run.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j := &m.step.pass.run.Journal
+	j.Lock()
+	defer j.Unlock()
 	for len(m.running)+m.waiting >= m.limit && !m.stalled() {
 		if len(m.running) == 0 {
 			return nil
 		}
-		j.unlocked(func() { <-m.wake })
+		j.Unlocked(func() { <-m.wake })
 	}
 	item := &mapItem{slots: m}
 	m.running[item] = true
@@ -81,9 +81,9 @@ func (m *mapSlots) acquire() *mapItem {
 // release is called when an item has returned err.
 func (m *mapSlots) release(item *mapItem, err error) {
 	waiting := errors.Is(err, ErrWaiting)
-	j := &m.step.pass.run.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j := &m.step.pass.run.Journal
+	j.Lock()
+	defer j.Unlock()
 	if m.held > 0 {
 		m.step.pass.notify()
 	}

@@ -29,9 +29,9 @@ func (r *plainRun) question(ctx context.Context, name string, within time.Durati
 		}
 		next.number = start.Number()
 		send := newStepCall(rules.SendStep(next.n), func(ctx context.Context) (int64, error) {
-			r.journal.mu.Lock()
-			now := timeOf(r.journal.nowMs())
-			r.journal.mu.Unlock()
+			r.Journal.Lock()
+			now := timeOf(r.Journal.NowMs())
+			r.Journal.Unlock()
 			return next.send(ctx, r.attempt, previous, now, within, prompt.Send)
 		}, nil)
 		next.untilMs, err = typed[int64](c.namedStep(ctx, f.path, f.path.Child(send.name), send))
@@ -63,7 +63,7 @@ func (r *plainRun) question(ctx context.Context, name string, within time.Durati
 }
 
 func (r round) check(c *call) progress {
-	return progressOf(jobs.CheckQuestion(c.replay.Journal, r.path, r.number, uint64(max(0, r.untilMs)), c.run.journal.nowMs()))
+	return progressOf(jobs.CheckQuestion(c.replay.Journal, r.path, r.number, uint64(max(0, r.untilMs)), c.run.Journal.NowMs()))
 }
 
 // awaitAnswer returns the first answer that decodes, or the expiry. open starts the next round.
@@ -108,7 +108,7 @@ func (c *call) awaitClosing(ctx context.Context, r round) (progress, error) {
 	}
 	switch err = c.run.record(ctx, p.Closing); {
 	case errors.Is(err, registry.ErrReplayConflict): // an answer came first
-		err = c.read(ctx, c.run.journal.reads+1)
+		err = c.read(ctx, c.run.Journal.Reads+1)
 		return r.check(c), err
 	case journal.NeverStored(err):
 		return p, nil // the log is full, for answers too

@@ -22,8 +22,8 @@ func (p *pass) startPrelude(ctx context.Context) {
 		return
 	}
 	p.preludeTimer = time.AfterFunc(durationOf(p.prelude.TookMs)+p.run.worker.plain.delays.timeout, func() {
-		p.run.journal.mu.Lock()
-		defer p.run.journal.mu.Unlock()
+		p.run.Journal.Lock()
+		defer p.run.Journal.Unlock()
 		if p.stop == nil {
 			p.endPrelude()
 		}
@@ -87,9 +87,9 @@ func (r *plainRun) cancelWithheld() bool {
 // limitWithholding leaves the cleanup most of its time, however slow the replay is. The caller holds the lock.
 func (r *plainRun) limitWithholding() {
 	if r.withholdingTimer == nil {
-		limit := cmp.Or(durationOf(r.process.Policy.CleanupMs)/4, r.worker.plain.delays.timeout)
+		limit := cmp.Or(durationOf(r.Process.Policy.CleanupMs)/4, r.worker.plain.delays.timeout)
 		r.withholdingTimer = time.AfterFunc(limit, func() {
-			r.worker.logger.Warn("replay gets the cancellation early, and may skip a cleanup; raise the cleanup timeout", "job", r.process.ID)
+			r.worker.logger.Warn("replay gets the cancellation early, and may skip a cleanup; raise the cleanup timeout", "job", r.Process.ID)
 			r.releaseCancellation()
 		})
 	}

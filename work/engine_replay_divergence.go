@@ -65,7 +65,7 @@ func (p *pass) strict() bool { return p.run.trace.Strict && !p.run.cancelDeliver
 // where the first run had none.
 func (p *pass) unordered() bool {
 	if !p.run.trace.Strict {
-		return p.run.stopRequested()
+		return p.run.StopRequested()
 	}
 	return !p.caughtUp && p.run.cancelDelivered()
 }
@@ -148,10 +148,10 @@ func (p *pass) mayPace(t *turn) bool {
 }
 
 func (c *call) restartIn(mode replayMode) error {
-	if jobs.AtMostOnce(&c.run.process) {
+	if jobs.AtMostOnce(&c.run.Process) {
 		return nil
 	}
-	return c.end(restart{mode, time.Now().Add(min(longestRestartDelay, c.run.longestWait(0)/2))})
+	return c.end(restart{mode, time.Now().Add(min(longestRestartDelay, c.run.LongestWait(0)/2))})
 }
 
 // unwindForRestart cancels a handler that has to restart, once its running steps have finished: they would
@@ -186,7 +186,7 @@ func (c *call) abort(reason error) error {
 
 // expire handles a missing event for which a turn has waited in vain.
 func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
-	if gap.Strict && c.run.stopRequested() {
+	if gap.Strict && c.run.StopRequested() {
 		c.endPrelude() // nothing may block a cleanup
 		return nil
 	}
@@ -213,7 +213,7 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 	paths := owner.order.Waive(t.Position)
 	c.waived = append(c.waived, paths...)
 	message := fmt.Sprintf("the replay stopped waiting for the recorded call %q, and may take another path than the first run%s", gap.Path, c.step.orderAdvice())
-	c.run.logAfterUnlock(slog.LevelWarn, "replay timed out waiting for a recorded call", "step", gap.Path.String())
+	c.run.LogAfterUnlock(slog.LevelWarn, "replay timed out waiting for a recorded call", "step", gap.Path.String())
 	if err := c.run.storeTrace(c.step.ctx, c.run.trace.Len()); err != nil {
 		return c.end(err)
 	}
@@ -270,12 +270,12 @@ func (c *call) checkComplete(s *stepRun, final bool) error {
 		return nil
 	}
 	required := missing.Strict && !missing.Skippable && c.strict()
-	retried := !final && c.run.cleansUp() && !jobs.AtMostOnce(&c.run.process)
-	if required && c.run.stopRequested() && s.parent == nil && !retried {
+	retried := !final && c.run.cleansUp() && !jobs.AtMostOnce(&c.run.Process)
+	if required && c.run.StopRequested() && s.parent == nil && !retried {
 		c.endPrelude()
 		return c.restartIn(c.mode) // the handler has yet to clean up
 	}
-	if err := c.restartIfTimingDiffers(); err != nil || !required || !final || c.run.stopRequested() {
+	if err := c.restartIfTimingDiffers(); err != nil || !required || !final || c.run.StopRequested() {
 		return err
 	}
 	if s.parent == nil {
@@ -357,7 +357,7 @@ func replayDelaysFromEnvironment() (replayDelays, error) {
 	return replayDelays{timeout: durationOf(ms)}, nil
 }
 
-func (r *plainRun) replayTimeout() time.Duration { return r.worker.plain.delays.timeoutOf(&r.process) }
+func (r *plainRun) replayTimeout() time.Duration { return r.worker.plain.delays.timeoutOf(&r.Process) }
 
 // timeoutOf leaves a job with a short attempt timeout the time to diverge, or to proceed.
 func (d replayDelays) timeoutOf(job *registry.ProcessRecord) time.Duration {
@@ -369,8 +369,8 @@ func (d replayDelays) timeoutOf(job *registry.ProcessRecord) time.Duration {
 
 // attemptEndsSoon reports whether less than a quarter of the attempt timeout is left.
 func (r *plainRun) attemptEndsSoon() bool {
-	limit := durationOf(r.process.Policy.AttemptMs)
-	return limit > 0 && r.worker.clock()-r.began > limit-limit/4
+	limit := durationOf(r.Process.Policy.AttemptMs)
+	return limit > 0 && r.worker.clock()-r.Began > limit-limit/4
 }
 
 func (d replayDelays) scale(delay time.Duration) time.Duration {

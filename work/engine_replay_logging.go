@@ -25,8 +25,8 @@ func (r *plainRun) replaying(ctx context.Context) bool {
 	if w.loadJournal() != nil {
 		return false
 	}
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
+	r.Journal.Lock()
+	defer r.Journal.Unlock()
 	return w.pass.replays()
 }
 
@@ -65,8 +65,8 @@ func (h quietHandler) hold(ctx context.Context, record slog.Record) bool {
 	if w.loadJournal() != nil {
 		return false
 	}
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
+	p.run.Journal.Lock()
+	defer p.run.Journal.Unlock()
 	if !p.replays() || len(p.heldLines) >= maxHeldLines {
 		return false
 	}
@@ -79,7 +79,7 @@ func (h quietHandler) hold(ctx context.Context, record slog.Record) bool {
 // releaseLines logs the held lines, because the pass will reach no further recorded call.
 func (p *pass) releaseLines() {
 	for _, line := range p.heldLines {
-		p.run.journal.mu.afterUnlock(line.emit)
+		p.run.Journal.AfterUnlock(line.emit)
 	}
 	p.heldLines = nil
 }
@@ -92,8 +92,8 @@ func (p *pass) dropLines(passed func(branch journal.Path) bool) {
 // joinLines is called when a branch has ended as its recorded calls have decided. It reaches no further
 // call, so that of any other branch drops its held lines.
 func (p *pass) joinLines(branch journal.Path) {
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
+	p.run.Journal.Lock()
+	defer p.run.Journal.Unlock()
 	for i, line := range p.heldLines {
 		if journal.Within(string(line.branch), string(branch)) {
 			p.heldLines[i].branch = ""

@@ -228,7 +228,7 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 	}
 	if failure != nil {
 		// The cleanup of an earlier attempt resumes.
-		c.canceled = c.canceled || failure.Kind == journal.KindInterrupted && !failure.Deadline && c.run.stopRequested()
+		c.canceled = c.canceled || failure.Kind == journal.KindInterrupted && !failure.Deadline && c.run.StopRequested()
 		if !ordered {
 			c.delayFailure(ctx, failure)
 		}
@@ -361,14 +361,14 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 		limit = min(limit, delays.scale(durationOf(gap.DelayMs)+earlyGrace))
 	}
 	waited := time.Since(owner.gapSince)
-	return min(limit, c.run.longestWait(waited)) - waited
+	return min(limit, c.run.LongestWait(waited)) - waited
 }
 
 // sleepUnlocked releases the lock until one of the channels is ready, ctx is done, or d has passed.
 func (p *pass) sleepUnlocked(ctx context.Context, wake, changed <-chan struct{}, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	p.run.journal.unlocked(func() {
+	p.run.Journal.Unlocked(func() {
 		select {
 		case <-wake:
 		case <-changed:

@@ -57,8 +57,8 @@ type pass struct {
 
 // begin makes p the current pass, and returns the handler's context.
 func (p *pass) begin(run *plainRun) context.Context {
-	strict, leased := rules.Strict(&run.process), run.lease.Context()
-	parent, runsOn := leased, strict || run.process.Runs.LateCall != nil
+	strict, leased := rules.Strict(&run.Process), run.Lease.Context()
+	parent, runsOn := leased, strict || run.Process.Runs.LateCall != nil
 	if runsOn {
 		parent = context.WithoutCancel(leased)
 	}
@@ -66,10 +66,10 @@ func (p *pass) begin(run *plainRun) context.Context {
 	if runsOn {
 		p.unlink = context.AfterFunc(leased, func() { cancel(context.Cause(leased)) })
 	}
-	run.journal.mu.Lock()
-	defer run.journal.mu.Unlock()
+	run.Journal.Lock()
+	defer run.Journal.Unlock()
 	// A later pass must not hide a cancellation that the handler has received.
-	hasPrelude := strict && !run.emptyLog
+	hasPrelude := strict && !run.EmptyLog
 	if run.pass != nil {
 		hasPrelude = strict && !run.cancelDelivered()
 	}
@@ -78,24 +78,24 @@ func (p *pass) begin(run *plainRun) context.Context {
 	p.root = stepRun{stepFunction: stepFunction{handler: &p.handlerRun, ctx: ctx, nesting: &p.root}, pass: p}
 	run.pass, run.handler = p, &p.handlerRun
 	p.contextChecks = new(atomic.Int64)
-	if jobs.AtMostOnce(&run.process) { // it cannot restart
+	if jobs.AtMostOnce(&run.Process) { // it cannot restart
 		p.mode = withholding
 	}
 	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
-	p.canceled = run.process.Runs.Cancellation != nil
+	p.canceled = run.Process.Runs.Cancellation != nil
 	p.caughtUp = !hasPrelude && !run.cancelDelivered()
 	if hasPrelude {
 		p.startPrelude(ctx)
 	}
-	p.expectLateCall(run.process.Runs.LateCall)
+	p.expectLateCall(run.Process.Runs.LateCall)
 	p.root.began = time.Now()
 	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root.stepFunction})
 }
 
 // enterHandler takes the context that middleware has passed on, and returns the handler's.
 func (p *pass) enterHandler(ctx context.Context) context.Context {
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
+	p.run.Journal.Lock()
+	defer p.run.Journal.Unlock()
 	p.derived = p.derived || ctx.Done() != p.root.ctx.Done()
 	if p.run.patient() {
 		ctx = p.labelBranches(ctx)
@@ -115,7 +115,7 @@ func (p *pass) nextChange() <-chan struct{} {
 func (p *pass) waitUntil(done func() bool) {
 	for !done() {
 		changed := p.nextChange()
-		p.run.journal.unlocked(func() { <-changed })
+		p.run.Journal.Unlocked(func() { <-changed })
 	}
 }
 
@@ -124,8 +124,8 @@ func (p *pass) waitUntil(done func() bool) {
 func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	run := p.run
 	run.logIgnored(err)
-	run.journal.mu.Lock()
-	defer run.journal.mu.Unlock()
+	run.Journal.Lock()
+	defer run.Journal.Unlock()
 	p.finishing = true
 	if p.timer != nil {
 		p.timer.Stop()
@@ -157,12 +157,12 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	var next *pass
 	again, restarts := stop.(restart)
 	switch diverged, diverges := stop.(divergence); {
-	case run.yielded.Load():
+	case run.Yielded.Load():
 		err = ErrWaiting
 	case restarts:
 		next = &pass{handlerRun: handlerRun{noStandIns: p.noStandIns}, replaying: replaying{mode: again.mode}}
 	case diverges:
-		run.logAfterUnlock(slog.LevelWarn, "replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
+		run.LogAfterUnlock(slog.LevelWarn, "replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
 			"which can give a call in a loop another call's result: use work.Do", "step", diverged.step)
 		next = &pass{handlerRun: handlerRun{noStandIns: true}, replaying: replaying{mode: p.mode}}
 	case stop == ErrWaiting:
@@ -175,8 +175,8 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 		run.aborted = stop != ErrCancelRequested
 		run.mu.Unlock()
 	}
-	if stop == errReturned && run.journal.origin != nil && (err == nil || errors.Is(err, errFinal)) {
-		run.shared.journals.forget(run.process.ID)
+	if stop == errReturned && run.Journal.Origin != nil && (err == nil || errors.Is(err, errFinal)) {
+		run.Shared.Journals.Forget(run.Process.ID)
 	}
 	if next != nil {
 		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once

@@ -89,7 +89,7 @@ func (c *call) reactionTimeLeft(t *turn) (left time.Duration) {
 	ahead := durationOf(t.Event.AtMs) - time.Since(s.began)
 	for _, r := range s.reacting {
 		age := time.Since(r.began)
-		limit := c.run.worker.plain.delays.scale(min(longestDelayOutsideSteps, c.run.longestWait(age)))
+		limit := c.run.worker.plain.delays.scale(min(longestDelayOutsideSteps, c.run.LongestWait(age)))
 		left = max(left, min(ahead-r.lead, limit-age))
 	}
 	return min(left, durationOf(t.TookMs)-time.Since(t.began))

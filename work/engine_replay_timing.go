@@ -80,7 +80,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	delays := c.run.worker.plain.delays
 	began, strict, budget := time.Now(), t.Strict && c.strict(), delays.timeout
 	defer func() { c.repeatedTimeouts += time.Since(began) }()
-	limit := durationOf(c.run.process.Policy.AttemptMs)
+	limit := durationOf(c.run.Process.Policy.AttemptMs)
 	if strict && limit > 0 {
 		budget = limit / 2 // the timeouts of all earlier attempts add up
 	} else if limit > 0 {
@@ -90,7 +90,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	affordable := durationOf(t.TookMs) < left
 	if c.mode != instant || strict && (limit == 0 || affordable) {
 		c.pause(ctx, durationOf(t.Event.AtMs)+c.run.replayTimeout())
-		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.stopRequested() {
+		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.StopRequested() {
 			return err
 		}
 		return c.diverge(fmt.Sprintf("a live context for %q", t.path), "its cancellation or timeout", "")
@@ -107,7 +107,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 
 // pause returns after d, or when ctx is done or the attempt has to end.
 func (c *call) pause(ctx context.Context, d time.Duration) {
-	d = min(d, c.run.longestWait(0))
+	d = min(d, c.run.LongestWait(0))
 	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.abortReason() == nil; d = time.Until(until) {
 		c.sleepUnlocked(ctx, nil, c.nextChange(), min(d, recheckInterval))
 	}

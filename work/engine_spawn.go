@@ -44,7 +44,7 @@ func (r *plainRun) spawn(ctx context.Context, name, kind string, input any, opts
 			if err := c.refresh(ctx, f.check(c).Condition); err != nil {
 				return nil, err
 			}
-			if child := c.run.journal.children.finished[f.child.Child]; child != nil {
+			if child := c.run.Journal.Children.Finished[f.child.Child]; child != nil {
 				return child.Outcome(f.path, f.child), nil
 			}
 			if err := c.awaitEvent(ctx, c.waitFor(ctx, f.check)); err != nil {
@@ -66,7 +66,7 @@ func (r *plainRun) spawn(ctx context.Context, name, kind string, input any, opts
 		altered = r.alterationOfChild(kind, input)
 	}
 	f.verify = func(c *call, outcome *journal.Entry) error {
-		if outcome != nil && !rules.Strict(&r.process) {
+		if outcome != nil && !rules.Strict(&r.Process) {
 			return nil // 0.3.0 has let a job use the result of a child whose kind was renamed since
 		}
 		return c.checkChildKind(f.path, kind)
@@ -96,7 +96,7 @@ func (c *call) spawn(ctx context.Context, f *plainFuture, child registry.Process
 	if err != nil {
 		return err
 	}
-	f.child = journal.Spawn(f.path, &child, after, c.run.stopRequested())
+	f.child = journal.Spawn(f.path, &child, after, c.run.StopRequested())
 	f.child.Cleanup = c.cleanup
 	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
 	c.pendingBytes += len(child.Input.Metadata)
@@ -105,8 +105,8 @@ func (c *call) spawn(ctx context.Context, f *plainFuture, child registry.Process
 	}
 	if p := c.pass; p.timer == nil {
 		p.timer = time.AfterFunc(spawnDelay, func() {
-			p.run.journal.mu.Lock()
-			defer p.run.journal.mu.Unlock()
+			p.run.Journal.Lock()
+			defer p.run.Journal.Unlock()
 			_ = p.registerPending(ctx) // an error stops the pass
 		})
 	} else {
@@ -120,7 +120,7 @@ func (c *call) prepareSpawn(ctx context.Context, path journal.Path, child *regis
 	err := c.prepareStart(ctx, path.String())
 	// Such a child is often not awaited, so nothing else would show the interruption.
 	if link := child.Parent; err == errInterrupted && link != nil && (link.Detached || link.Compensating) {
-		c.run.warn(rules.WarningStepDropped, fmt.Sprintf("child %q was not started, because its context is done: in a cleanup, use context.WithoutCancel", path))
+		c.run.Warn(rules.WarningStepDropped, fmt.Sprintf("child %q was not started, because its context is done: in a cleanup, use context.WithoutCancel", path))
 	}
 	if err != nil {
 		return err
@@ -136,8 +136,8 @@ func (p *pass) registerPending(ctx context.Context) error {
 	if len(p.pending) == 0 {
 		return nil
 	}
-	j := &p.run.journal
-	return j.exclusively(p.run.spawning, func() error {
+	j := &p.run.Journal
+	return j.Exclusively(p.run.spawning, func() error {
 		for len(p.pending) > 0 && p.lost == nil {
 			if errors.Is(p.stop, errFinal) { // the job is about to fail
 				p.lost = p.stop
@@ -179,9 +179,9 @@ func (c *call) settlePending(ctx context.Context, entry *journal.Entry) error {
 // anything may have happened meanwhile.
 func (c *call) beginSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration) error {
 	var ends submitEnds
-	c.run.journal.unlocked(func() { _, ends = beginSubmit(ctx, child) })
+	c.run.Journal.Unlocked(func() { _, ends = beginSubmit(ctx, child) })
 	if err := c.prepareSpawn(ctx, path, child, nil); err != nil {
-		c.run.journal.mu.afterUnlock(func() { ends.call(Job{}, err) })
+		c.run.Journal.AfterUnlock(func() { ends.call(Job{}, err) })
 		return err
 	}
 	if c.submitEnds == nil {
@@ -192,7 +192,7 @@ func (c *call) beginSpawn(ctx context.Context, path journal.Path, child *registr
 }
 
 func (c *call) childProgress(id string) progress {
-	if child, ok := c.run.journal.children.finished[id]; ok {
+	if child, ok := c.run.Journal.Children.Finished[id]; ok {
 		return progress{WaitState: jobs.WaitState{Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}}, done: true, failed: child.Failed()}
 	}
 	return progressOf(jobs.WaitState{Condition: jobs.ChildCondition(id)})

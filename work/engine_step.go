@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 func (r *plainRun) do(ctx context.Context, step stepCall) (value any, err error) {
@@ -53,10 +54,10 @@ func (c *call) namedStep(ctx context.Context, owner, path journal.Path, step ste
 	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
 	replayed := outcome != nil
 	if _, withheld := err.(*StepError); withheld {
-		err = c.holdIfCommitted(ctx, path, *step.options(&c.run.process), err)
+		err = c.holdIfCommitted(ctx, path, *step.options(&c.run.Process), err)
 	}
 	if outcome == nil && err == nil {
-		outcome, err = c.runToOutcome(ctx, path, step.run, *step.options(&c.run.process))
+		outcome, err = c.runToOutcome(ctx, path, step.run, *step.options(&c.run.Process))
 	}
 	switch {
 	case err == errDryRun:
@@ -108,7 +109,7 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 		if err == nil {
 			err = c.checkEventLimit(path.String())
 		}
-		m := &meter{PermitRequest: o.permit}
+		m := &leasing.Meter{PermitRequest: o.permit}
 		m.Path = string(path)
 		var entry *journal.Entry
 		if err == nil && o.needsPermit() {
@@ -152,7 +153,7 @@ func (c *call) recordWithoutRun(ctx context.Context, entry *journal.Entry, o ste
 }
 
 // runAndRecord runs a step's function once, and stores its entry or else settles the run.
-func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+func (c *call) runAndRecord(ctx context.Context, m *leasing.Meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	c.pin()
 	defer c.unpin()
 	defer c.run.releaseUsed(ctx, m)
@@ -163,7 +164,7 @@ func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Conte
 		return nil, err
 	}
 	err = c.record(ctx, entry)
-	m.settled = m.settled || !errors.Is(err, errFinal) // after any other error the entry may have been stored
+	m.Settled = m.Settled || !errors.Is(err, errFinal) // after any other error the entry may have been stored
 	return entry, err
 }
 
@@ -194,7 +195,7 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 		err = c.prepare(ctx, path.String())
 	}
 	if err == errInterrupted && c.resumes(path, first) {
-		c.canceled = c.canceled || c.run.stopRequested()
+		c.canceled = c.canceled || c.run.StopRequested()
 		return nil
 	}
 	return err
@@ -204,16 +205,16 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 func (c *call) warnOfMissingVersion(path journal.Path) {
 	if c.run.worker.versions[c.run.Kind()] == 0 && !c.warnedOfVersion {
 		c.warnedOfVersion = true
-		c.run.warnOnce("handler has steps and declares no version, so a replay that takes another path is not stopped: use work.HandlerVersion", path.String())
+		c.run.WarnOnce("handler has steps and declares no version, so a replay that takes another path is not stopped: use work.HandlerVersion", path.String())
 	}
 }
 
 // runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
-func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+func (c *call) runOnce(ctx context.Context, m *leasing.Meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	path := journal.Path(m.Path)
 	s := c.newStepRun(c.replay.Enter(c.step.frame, path), stepFunction{path: path, source: m.Path, meter: m})
-	s.keySuffix = c.replay.KeySuffix(&c.run.process, path)
-	after := m.after
+	s.keySuffix = c.replay.KeySuffix(&c.run.Process, path)
+	after := m.After
 	if m.Run == 0 {
 		after = c.replay.LastFailure()
 	}
@@ -228,7 +229,7 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 	final := false
 	if err != nil {
 		returned := err
-		c.run.journal.mu.afterUnlock(func() { c.run.logIgnored(returned) })
+		c.run.Journal.AfterUnlock(func() { c.run.logIgnored(returned) })
 		final = failureOf(err).Permanent(c.replay.Journal)
 	}
 	if s.order != nil || c.run.trace.HasCalls(path) {
@@ -266,8 +267,8 @@ func (c *call) concludeRun(ctx context.Context, s *stepRun, entry *journal.Entry
 		entry.Used = c.replay.Leave(s.frame)
 		return nil, c.interrupt(ctx, entry, true)
 	}
-	if !s.meter.settled {
-		entry.Settlement = s.meter.settlement()
+	if !s.meter.Settled {
+		entry.Settlement = s.meter.Settlement()
 	}
 	entry.Pause = pause
 	if entry.Kind == journal.KindRetry {
@@ -318,14 +319,14 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 	// The attempt after a yield would look like an operator's release, which ends the backoff.
 	c.pin()
 	defer c.unpin()
-	j := &c.run.journal
+	j := &c.run.Journal
 	if c.run.backoffs == nil {
-		c.run.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}
+		c.run.backoffs = &jobs.Backoffs{Job: &c.run.Process, ClaimedAtMs: c.run.Granted.ClaimedAtMs, Inherited: j.Inherited, LimitMs: maxBackoffsMs}
 	}
-	plan := c.run.backoffs.Plan(retry, c.run.stopRequests(), j.nowMs())
+	plan := c.run.backoffs.Plan(retry, c.run.stopRequests(), j.NowMs())
 	w := &wait{Condition: jobs.Condition{UntilMs: retry.DueMs()}, backoff: true, inPlace: plan.InWorker}
 	w.ready = func() bool {
-		return !plan.NeedsClaim && j.nowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
+		return !plan.NeedsClaim && j.NowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
 	}
 	return c.block(ctx, w)
 }

@@ -73,14 +73,14 @@ const (
 
 // enter starts a call. The caller must defer leave, and then call load.
 func (r *plainRun) enter(ctx context.Context, named bool) *call {
-	j := &r.journal
-	j.mu.Lock()
+	j := &r.Journal
+	j.Lock()
 	s := plainScopeOf(ctx)
 	if s.step == nil || s.step.pass.run != r {
 		s.step = &r.pass.root
 	}
 	c := s.step.newCall(named)
-	c.scope, c.fresh = s.path, j.reads+1
+	c.scope, c.fresh = s.path, j.Reads+1
 	c.place()
 	c.caller = c.step
 	if s.item != nil && s.item.slots.step == c.step {
@@ -146,7 +146,7 @@ func (c *call) leave() {
 	if s.calls == 0 && (s.returned || c.stop != nil) {
 		c.notify()
 	}
-	c.run.journal.mu.Unlock()
+	c.run.Journal.Unlock()
 }
 
 // load makes the journal available to the call.
@@ -202,9 +202,9 @@ func (c *call) prepare(ctx context.Context, step string) error {
 // prepareStart is prepare for a call that does not depend on the children that were spawned before it.
 func (c *call) prepareStart(ctx context.Context, step string) error {
 	c.goLive()
-	c.run.journal.flushDeferred()
-	if j := &c.run.journal; c.named && j.stale() {
-		if err := c.read(ctx, j.reads+1); err != nil {
+	c.run.Journal.FlushDeferred()
+	if j := &c.run.Journal; c.named && j.Stale() {
+		if err := c.read(ctx, j.Reads+1); err != nil {
 			return err
 		}
 	}
@@ -222,8 +222,8 @@ func (c *call) prepareStart(ctx context.Context, step string) error {
 		return err
 	}
 	// The wait must not count against the step's timeout, and the attempt may have to stop meanwhile.
-	if step != "" && c.run.slot.HasLent.Load() {
-		c.run.journal.unlocked(c.run.reclaimSlot)
+	if step != "" && c.run.Slot.HasLent.Load() {
+		c.run.Journal.Unlocked(c.run.ReclaimSlot)
 	}
 	return c.checkStart(ctx)
 }
@@ -238,7 +238,7 @@ func (c *call) checkStart(ctx context.Context) error {
 
 // checkEventLimit keeps a step from running if its result could not be recorded.
 func (c *call) checkEventLimit(name string) error {
-	if events := c.run.journal.read; events >= registry.MaxEventsPerProcess {
+	if events := c.run.Journal.Read; events >= registry.MaxEventsPerProcess {
 		return c.workerError(c.run.unstorableResult(name, fmt.Errorf("the job has %d events, which is the limit", events)))
 	}
 	return nil
@@ -247,8 +247,8 @@ func (c *call) checkEventLimit(name string) error {
 // record stores an entry. Failures are stored one at a time, so that the journal has them in the
 // order in which the handler gets them.
 func (c *call) record(ctx context.Context, entry *journal.Entry) error {
-	if j := &c.run.journal; entry.Failure() {
-		return j.exclusively(c.run.failing, func() error { return c.write(ctx, entry) })
+	if j := &c.run.Journal; entry.Failure() {
+		return j.Exclusively(c.run.failing, func() error { return c.write(ctx, entry) })
 	}
 	return c.write(ctx, entry)
 }
@@ -277,7 +277,7 @@ func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool
 func (c *call) interruptionError(ctx context.Context, entry *journal.Entry) error {
 	entry.Kind, entry.Deadline = journal.KindInterrupted, timedOut(ctx)
 	entry.Error = &journal.Error{Code: FailureInterrupted, Message: journal.Truncate(context.Cause(ctx).Error())}
-	c.canceled = c.canceled || c.run.stopRequested()
+	c.canceled = c.canceled || c.run.StopRequested()
 	return stepErrorOf(entry)
 }
 
@@ -296,8 +296,8 @@ func (c *call) recordInterruptions(ctx context.Context, s *stepRun, why recordRe
 	if len(s.interrupted) == 0 {
 		return nil
 	}
-	j := &c.run.journal
-	return j.exclusively(c.run.failing, func() error {
+	j := &c.run.Journal
+	return j.Exclusively(c.run.failing, func() error {
 		// An entry leaves the list after its write, so that other goroutines wait for that too.
 		for ; len(s.interrupted) > 0; s.interrupted = slices.Delete(s.interrupted, 0, 1) {
 			if next := s.interrupted[0]; next.started || why != failingPermanently {
@@ -329,7 +329,7 @@ func (c *call) delayFailure(ctx context.Context, entry *journal.Entry) {
 		delay = maxRankDelay
 	}
 	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
-		c.run.journal.unlocked(func() { retry.Sleep(ctx, c.run.worker.plain.delays.scale(delay)) })
+		c.run.Journal.Unlocked(func() { retry.Sleep(ctx, c.run.worker.plain.delays.scale(delay)) })
 	}
 }
 
@@ -351,7 +351,7 @@ func (c *call) skipInDryRun(ctx context.Context, name string, path journal.Path)
 		c.replay.Settle(path)
 	}
 	// On the fake clock this returns when all other goroutines have replayed what they can.
-	c.run.journal.unlocked(func() { time.Sleep(time.Nanosecond) })
+	c.run.Journal.Unlocked(func() { time.Sleep(time.Nanosecond) })
 	_, inFlight := c.orderOf(c.step).CalledEarlier(path)
 	if !resumes && dry.WouldRun(name, !inFlight && len(c.replay.Unreached()) > 0) {
 		return errDryRun

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // This file takes the permit for a run of a step, and settles the run. Spec 13.6.
@@ -26,8 +27,8 @@ type permitWaits struct {
 
 // acquire returns when the step has its permit, or else with the failure to record. Errors: errInterrupted,
 // and those that end the attempt.
-func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, err error) {
-	m.Run, m.after = c.run.nextPermitRun(), c.replay.LastFailure()
+func (c *call) acquire(ctx context.Context, m *leasing.Meter) (denied *journal.Entry, err error) {
+	m.Run, m.After = c.run.NextPermitRun(), c.replay.LastFailure()
 	if err := jobs.CheckPermit(&m.PermitRequest); err != nil {
 		return nil, c.end(handlerError(err))
 	}
@@ -36,27 +37,27 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 	if err != nil {
 		return nil, err
 	}
-	m.Run = c.run.nextPermitRun() // the first one may be stale by now
+	m.Run = c.run.NextPermitRun() // the first one may be stale by now
 	for {
 		if err := c.awaitHandBack(ctx, m); err != nil {
 			return nil, err
 		}
-		m.Cleanup = c.run.stopRequested()
+		m.Cleanup = c.run.StopRequested()
 		status, err := c.ask(ctx, m)
 		switch {
 		case err != nil:
 			return nil, c.end(handlerError(jobs.PermitError(err)))
 		case status.Code != "":
 			denied = jobs.Denied(&m.PermitRequest, status)
-			denied.After = m.after
+			denied.After = m.After
 			return denied, nil
 		case status.Stale:
-			m.Run = c.run.nextPermitRun()
+			m.Run = c.run.NextPermitRun()
 		case !status.Granted:
 			err = c.awaitPermit(ctx, m, status)
 		case c.run.handsBack(m):
-			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
-			m.Run, m.settled = c.run.nextPermitRun(), false
+			c.run.Release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+			m.Run, m.Settled = c.run.NextPermitRun(), false
 			continue
 		}
 		if err == nil {
@@ -67,7 +68,7 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 		}
 		// A step that is only waiting keeps its place for the replay.
 		if err == errInterrupted || err != nil && status.Granted {
-			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+			c.run.Release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
 		}
 		if err != nil || status.Granted {
 			return nil, err
@@ -77,27 +78,27 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 
 // handsBack reports whether a step is left to another worker, because the drain timeout could cut off its
 // only run. A job that is at-most-once or has to stop may get no other attempt.
-func (r *plainRun) handsBack(m *meter) bool {
-	return m.Once && r.slots.Ctx.Err() != nil && !jobs.AtMostOnce(&r.process) && !r.stopRequested()
+func (r *plainRun) handsBack(m *leasing.Meter) bool {
+	return m.Once && r.Slots.Ctx.Err() != nil && !jobs.AtMostOnce(&r.Process) && !r.StopRequested()
 }
 
 // awaitHandBack blocks such a step until its siblings have finished. The job is then suspended, and is due at once.
-func (c *call) awaitHandBack(ctx context.Context, m *meter) error {
+func (c *call) awaitHandBack(ctx context.Context, m *leasing.Meter) error {
 	w := &wait{ready: func() bool { return !c.run.handsBack(m) }}
-	w.UntilMs = c.run.journal.nowMs()
+	w.UntilMs = c.run.Journal.NowMs()
 	err := c.block(ctx, w)
 	if err == errInterrupted {
-		c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+		c.run.Release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
 	}
 	return err
 }
 
 // ask makes one request.
-func (c *call) ask(ctx context.Context, m *meter) (status registry.PermitStatus, err error) {
+func (c *call) ask(ctx context.Context, m *leasing.Meter) (status registry.PermitStatus, err error) {
 	c.pin()
 	defer c.unpin()
 	var statuses []registry.PermitStatus
-	c.run.journal.unlocked(func() { statuses, err = c.run.acquirePermits(ctx, []registry.PermitRequest{m.PermitRequest}) })
+	c.run.Journal.Unlocked(func() { statuses, err = c.run.AcquirePermits(ctx, []registry.PermitRequest{m.PermitRequest}) })
 	if err != nil {
 		return status, err
 	}
@@ -105,9 +106,9 @@ func (c *call) ask(ctx context.Context, m *meter) (status registry.PermitStatus,
 }
 
 // awaitPermit returns when a waiting step has to ask again.
-func (c *call) awaitPermit(ctx context.Context, m *meter, status registry.PermitStatus) error {
-	j, path := &c.run.journal, m.Path
-	w := &wait{wake: c.run.followPermit(path), inPlace: status.InPlaceMs > 0 || jobs.AtMostOnce(&c.run.process)}
+func (c *call) awaitPermit(ctx context.Context, m *leasing.Meter, status registry.PermitStatus) error {
+	j, path := &c.run.Journal, m.Path
+	w := &wait{wake: c.run.followPermit(path), inPlace: status.InPlaceMs > 0 || jobs.AtMostOnce(&c.run.Process)}
 	defer func() {
 		if c.run.permits.waiting[path] == w.wake {
 			delete(c.run.permits.waiting, path)
@@ -115,9 +116,9 @@ func (c *call) awaitPermit(ctx context.Context, m *meter, status registry.Permit
 	}()
 	w.Permits = true
 	if status.InPlaceMs > 0 {
-		w.UntilMs = j.nowMs() + status.InPlaceMs
+		w.UntilMs = j.NowMs() + status.InPlaceMs
 	}
-	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.nowMs() >= w.UntilMs || c.run.handsBack(m) }
+	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.NowMs() >= w.UntilMs || c.run.handsBack(m) }
 	return c.block(ctx, w)
 }
 
@@ -136,15 +137,15 @@ func (r *plainRun) followPermit(path string) chan struct{} {
 }
 
 func (r *plainRun) pollPermits() {
-	j, ctx := &r.journal, r.whileLeased(context.Background())
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j, ctx := &r.Journal, r.WhileLeased(context.Background())
+	j.Lock()
+	defer j.Unlock()
 	for pause := time.Duration(0); len(r.permits.waiting) > 0 && ctx.Err() == nil; {
 		var paths []string
 		var err error
-		j.unlocked(func() {
+		j.Unlocked(func() {
 			retry.Sleep(ctx, pause)
-			paths, err = r.worker.registry.(registry.Permits).AwaitPermits(ctx, r.process.ID, registry.MaxPermitWaitMs)
+			paths, err = r.worker.registry.(registry.Permits).AwaitPermits(ctx, r.Process.ID, registry.MaxPermitWaitMs)
 		})
 		// The poll returns at once while a step that it has woken has not asked again.
 		pause = min(max(2*pause, time.Millisecond), pollInterval)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // maxAsking is how many alike steps of a function ask for permits at a time. Every replay repeats their
@@ -21,7 +22,7 @@ type permitLane struct {
 }
 
 // enterLane returns when the step may ask. The caller must call leave, even after an error.
-func (c *call) enterLane(ctx context.Context, m *meter) (leave func(), err error) {
+func (c *call) enterLane(ctx context.Context, m *leasing.Meter) (leave func(), err error) {
 	waits := &c.run.permits
 	name := fmt.Sprintf("%q %q", c.step.path, m.LimitKeys)
 	for _, amount := range m.Estimate {
@@ -50,7 +51,7 @@ func (c *call) enterLane(ctx context.Context, m *meter) (leave func(), err error
 	if admitted() {
 		return leave, nil
 	}
-	w := &wait{Condition: jobs.Condition{Permits: true}, wake: turn, ready: admitted, queued: true, inPlace: jobs.AtMostOnce(&c.run.process)}
+	w := &wait{Condition: jobs.Condition{Permits: true}, wake: turn, ready: admitted, queued: true, inPlace: jobs.AtMostOnce(&c.run.Process)}
 	return leave, cmp.Or(c.block(ctx, w), c.checkStart(ctx))
 }
 

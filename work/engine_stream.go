@@ -21,8 +21,8 @@ type handlerWriter struct {
 func (r *plainRun) stream(ctx context.Context, name string) io.Writer { return r.newWriter(ctx, name) }
 
 func (r *plainRun) newWriter(ctx context.Context, name string) *handlerWriter {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
+	r.Journal.Lock()
+	defer r.Journal.Unlock()
 	p := r.pass
 	if s := plainScopeOf(ctx).step; s != nil && s.pass.run == r {
 		p = s.pass
@@ -37,8 +37,8 @@ func (w *handlerWriter) write(data []byte) error {
 		return err
 	}
 	p := w.pass
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
+	p.run.Journal.Lock()
+	defer p.run.Journal.Unlock()
 	text, err := w.accept(data)
 	if err = cmp.Or(err, p.stop); err != nil { // after a stop, the next replay gets here again
 		return err
@@ -52,9 +52,9 @@ func (w *handlerWriter) write(data []byte) error {
 // loadJournal tells a handler that writes before its first step whether it is being replayed.
 func (w *handlerWriter) loadJournal() error {
 	r := w.pass.run
-	r.journal.mu.Lock()
-	known := w.pass.replay != nil || r.journal.entries == nil && r.number == 1 && r.keptEvents() == 0
-	r.journal.mu.Unlock()
+	r.Journal.Lock()
+	known := w.pass.replay != nil || r.Journal.Entries == nil && r.Number == 1 && r.KeptEvents() == 0
+	r.Journal.Unlock()
 	if known {
 		return nil
 	}
@@ -164,7 +164,7 @@ func (p *pass) goLive() {
 
 func (p *pass) sendHeld() {
 	for _, t := range p.held {
-		p.run.queueText(t.StreamText)
+		p.run.QueueText(t.StreamText)
 	}
 	p.held, p.heldBytes = p.held[:0], 0
 }

@@ -175,7 +175,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			}
 			sleep = min(sleep, interval-time.Since(polled))
 		}
-		if left := c.run.journal.until(w.UntilMs); left > 0 {
+		if left := c.run.Journal.Until(w.UntilMs); left > 0 {
 			sleep = min(sleep, left)
 		}
 		c.sleepUnlocked(ctx, w.wake, c.nextChange(), sleep)
@@ -196,16 +196,16 @@ func (c *call) stepWithCanceledCalls() *stepRun {
 
 // mayLinger reports whether a wait may be over within moments, and keeps no other job from starting.
 func (c *call) mayLinger(w *wait) bool {
-	soon := len(w.Children) > 0 || w.UntilMs > 0 && !w.backoff && c.run.journal.until(w.UntilMs) < lingerTime
-	return c.named && soon && c.run.slots.HasFreeSlot()
+	soon := len(w.Children) > 0 || w.UntilMs > 0 && !w.backoff && c.run.Journal.Until(w.UntilMs) < lingerTime
+	return c.named && soon && c.run.Slots.HasFreeSlot()
 }
 
 // poll ignores errors: the next poll, or the attempt after the suspension, sees what it has missed.
 func (c *call) poll(ctx context.Context, w *wait) {
-	if j := &c.run.journal; w.poll != nil {
+	if j := &c.run.Journal; w.poll != nil {
 		w.poll()
-	} else if time.Since(j.readAt) >= pollInterval {
-		_ = c.run.readJournal(ctx, j.reads+1)
+	} else if time.Since(j.ReadAt) >= pollInterval {
+		_ = c.run.ReadJournal(ctx, j.Reads+1)
 	}
 }
 
@@ -244,7 +244,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		quiet += p.hold
 	default:
 		// A branch that was late once may be a loop. Each round would cost a replay, which repeats all pauses.
-		quiet = max(quiet, min(p.hold, longestQuietTime, p.run.longestWait(time.Since(p.quietSince))))
+		quiet = max(quiet, min(p.hold, longestQuietTime, p.run.LongestWait(time.Since(p.quietSince))))
 	}
 	if left := quiet - time.Since(p.quietSince); awaitsQuiet && left > 0 {
 		return min(left, recheckInterval)
@@ -263,8 +263,8 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		}
 		backoffs = backoffs || w.backoff
 	}
-	j, stop := &p.run.journal, p.run.stopRequests()
-	if backoffs && !p.backoffsWaived && !j.progressed && fallback.WokenByOperator(&p.run.process, j.entries, stop) {
+	j, stop := &p.run.Journal, p.run.stopRequests()
+	if backoffs && !p.backoffsWaived && !j.Progressed && fallback.WokenByOperator(&p.run.Process, j.Entries, stop) {
 		p.backoffsWaived = true
 		p.notify()
 		return 0
@@ -272,7 +272,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if left := p.patienceLeft(); left > 0 {
 		return min(left, pollInterval)
 	}
-	read := j.read
+	read := j.Read
 	if !fallback.Listens() && !stop.Requested() {
 		read = 0
 	}
@@ -302,11 +302,11 @@ func (p *pass) suspend(parking *parking) {
 	for w := range p.waits {
 		p.branchWaited = p.branchWaited || w.inBranch
 		if w.besideStep != "" {
-			p.run.warnOnce("a goroutine of a step suspends the job, so the step's function runs again: put its own work into an inner step", w.besideStep.String())
+			p.run.WarnOnce("a goroutine of a step suspends the job, so the step's function runs again: put its own work into an inner step", w.besideStep.String())
 		}
 	}
 	// A lenient job gets ErrWaiting at once. If that may have canceled a branch, its next attempt finds out.
-	if p.hasNamedCalls && p.unlink != nil && !p.run.stopRequested() {
+	if p.hasNamedCalls && p.unlink != nil && !p.run.StopRequested() {
 		p.runOn()
 	} else {
 		p.cancel(p.halt(ErrWaiting))

@@ -41,8 +41,8 @@ func (p *pass) runOn() {
 // runsOn reports whether the job is suspended, and its handler does not know. An error from a report of
 // progress or a stream would end a branch on its way to a call, so those are dropped. A replay repeats them.
 func (r *plainRun) runsOn() bool {
-	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
+	r.Journal.Lock()
+	defer r.Journal.Unlock()
 	p := r.pass
 	return p != nil && p.runsOn && p.root.ctx.Err() == nil
 }
@@ -65,7 +65,7 @@ func (p *pass) requestSuspension() {
 // others.
 func (c *call) awaitUnwinding(ctx context.Context, w *wait) {
 	unwound := c.root.ctx
-	c.run.journal.unlocked(func() {
+	c.run.Journal.Unlocked(func() {
 		select {
 		case <-ctx.Done():
 		case <-unwound.Done():
@@ -116,7 +116,7 @@ func (p *pass) noteLate(key string) {
 // either a reaction to ErrWaiting, or comes from a slow goroutine, and then the job might wait for
 // ever for the reply to a request that it has not sent. Only a replay can tell the two apart.
 func (p *pass) forLateCalls() *pass {
-	if !p.hasNamedCalls || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.abortReason() != nil || p.run.stopRequested() {
+	if !p.hasNamedCalls || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.abortReason() != nil || p.run.StopRequested() {
 		return nil
 	}
 	awaited := maps.Clone(p.late)

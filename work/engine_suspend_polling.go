@@ -19,7 +19,7 @@ const firstPatientAttempt = 16
 // patient reports whether the attempt delays its suspension. Such attempts get rarer as they get longer, so
 // the cost per attempt is constant. They go by a number that all workers share.
 func (r *plainRun) patient() bool {
-	return r.number >= firstPatientAttempt && bits.OnesCount64(r.number) == 1
+	return r.Number >= firstPatientAttempt && bits.OnesCount64(r.Number) == 1
 }
 
 // labelBranches gives the handler's goroutine a profiler label, which those that it starts inherit.
@@ -48,7 +48,7 @@ func (p *pass) hasBusyBranch() bool {
 // polls reports whether a timer would wake the job before its suspension is confirmed, or ends by itself.
 func (p *pass) polls() bool {
 	for w := range p.waits {
-		if w.UntilMs > 0 && p.run.journal.until(w.UntilMs) <= fallbackWakeDelay {
+		if w.UntilMs > 0 && p.run.Journal.Until(w.UntilMs) <= fallbackWakeDelay {
 			return true
 		}
 	}
@@ -59,7 +59,7 @@ func (p *pass) polls() bool {
 // counts from the first such moment, so that a poll does not extend it.
 func (p *pass) patienceLeft() time.Duration {
 	r := p.run
-	if !p.hasNamedCalls || !r.patient() || r.process.FirstStarted == nil || r.slots.Ctx.Err() != nil {
+	if !p.hasNamedCalls || !r.patient() || r.Process.FirstStarted == nil || r.Slots.Ctx.Err() != nil {
 		return 0
 	}
 	if p.staysUntil.IsZero() {
@@ -68,11 +68,11 @@ func (p *pass) patienceLeft() time.Duration {
 			perAttempt = concurrentQuietTime
 		}
 		// The job's children may need the slot, so a fast job must not stay long.
-		now := r.journal.nowMs()
-		age := durationOf(now - min(now, r.process.FirstStarted.StartedAtMs))
+		now := r.Journal.NowMs()
+		age := durationOf(now - min(now, r.Process.FirstStarted.StartedAtMs))
 		// The steps after the last poll need as much of the attempt timeout as those before the first.
-		spare := r.longestWait(0) - time.Since(p.root.began)
-		p.staysUntil = time.Now().Add(min(time.Duration(r.number)*perAttempt, age/4, spare))
+		spare := r.LongestWait(0) - time.Since(p.root.began)
+		p.staysUntil = time.Now().Add(min(time.Duration(r.Number)*perAttempt, age/4, spare))
 		p.margins = make(map[time.Time]time.Duration)
 	}
 	left := time.Until(p.staysUntil)

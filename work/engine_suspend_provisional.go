@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // Go cannot tell whether a goroutine of the handler is still on its way to a call, so every suspension
@@ -54,14 +55,14 @@ type provisional struct {
 func (p *pass) newProvisional() *provisional {
 	r := p.run
 	cancelRisks := new(atomic.Int64)
-	if !p.runsOn && !r.stopRequested() {
+	if !p.runsOn && !r.StopRequested() {
 		cancelRisks = p.contextChecks // a branch may still look at the context
 		if p.branchWaited {
 			cancelRisks.Add(1)
 		}
 	}
 	s := &provisional{
-		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel,
+		worker: r.worker, jobID: r.Process.ID, token: r.Granted.FencingToken, unwind: p.cancel,
 		spuriousWake: len(p.expected) > 0, cancelRisks: cancelRisks,
 	}
 	if !p.runsOn || p.handlerWaited {
@@ -131,7 +132,7 @@ func (p *pass) wake(key string) {
 	}
 	s.late = &registry.LateCall{Path: key, AtMs: uint64(at.Milliseconds())}
 	s.endLocked()
-	p.run.logAfterUnlock(slog.LevelWarn, "handler was still running when its job was suspended; move slow code into a step", "step", key)
+	p.run.LogAfterUnlock(slog.LevelWarn, "handler was still running when its job was suspended; move slow code into a step", "step", key)
 	if s.parked {
 		go s.update(s.late)
 	}
@@ -139,7 +140,7 @@ func (p *pass) wake(key string) {
 
 // update wakes the job, or confirms its suspension if late is nil.
 func (s *provisional) update(late *registry.LateCall) {
-	ctx, cancel := context.WithTimeout(registry.WithOptions(context.Background(), ownCalls), wakeTimeout)
+	ctx, cancel := context.WithTimeout(registry.WithOptions(context.Background(), leasing.OwnCalls), wakeTimeout)
 	defer cancel()
 	change := registry.ProcessUpdate{Suspension: &registry.SuspensionUpdate{FencingToken: s.token, Late: late}}
 	for tries := 1; ; tries++ {
@@ -171,7 +172,7 @@ type suspendedHandler struct {
 func (r *plainRun) noteRunningOn(returned <-chan struct{}) {
 	w := &r.worker.plain
 	r.mu.Lock()
-	id, handler := r.process.ID, suspendedHandler{r.provisional, returned}
+	id, handler := r.Process.ID, suspendedHandler{r.provisional, returned}
 	r.mu.Unlock()
 	w.runningOn.Store(id, handler)
 	go func() {
@@ -187,9 +188,9 @@ func (h suspendedHandler) unwind(timeout time.Duration) {
 }
 
 // awaitEarlierHandler keeps the deferred functions of an earlier attempt from undoing what this one sets up.
-func (w *plainWorker) awaitEarlierHandler(run *attempt) {
-	if earlier, found := w.runningOn.Load(run.process.ID); found {
-		earlier.(suspendedHandler).unwind(w.delays.timeoutOf(&run.process))
+func (w *plainWorker) awaitEarlierHandler(a *attempt) {
+	if earlier, found := w.runningOn.Load(a.Process.ID); found {
+		earlier.(suspendedHandler).unwind(w.delays.timeoutOf(&a.Process))
 	}
 }
 

@@ -10,17 +10,17 @@ import (
 // that are running, because an error could make an errgroup cancel them.
 func (c *call) checkTotalTimeout(ctx context.Context) error {
 	r := c.run
-	if !r.mayHaveTimedOut() {
+	if !r.MayHaveTimedOut() {
 		return nil
 	}
 	var status registry.FenceStatus
 	var err error
-	r.journal.unlocked(func() { status, _, err = r.checkFence(r.whileLeased(ctx)) })
+	r.Journal.Unlocked(func() { status, _, err = r.CheckFence(r.WhileLeased(ctx)) })
 	if err != nil {
 		return c.workerError(err)
 	}
 	for status.TimedOut && c.stepMayFinish() && c.checkStart(ctx) == nil && r.abortReason() == nil {
-		c.sleepUnlocked(r.whileLeased(ctx), nil, c.nextChange(), recheckInterval)
+		c.sleepUnlocked(r.WhileLeased(ctx), nil, c.nextChange(), recheckInterval)
 	}
 	if err := c.checkStart(ctx); err != nil || !status.TimedOut {
 		return err

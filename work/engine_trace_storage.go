@@ -21,7 +21,7 @@ const (
 
 // withTrace adds the unstored events to an entry, and calls write.
 func (r *plainRun) withTrace(ctx context.Context, entry *journal.Entry, write func() error) error {
-	j := &r.journal
+	j := &r.Journal
 	switch {
 	case !entry.Carries():
 		return write()
@@ -33,7 +33,7 @@ func (r *plainRun) withTrace(ctx context.Context, entry *journal.Entry, write fu
 	}
 	written := false
 	if len(r.trace.Unstored()) > maxSharedEvents {
-		err := j.exclusively(r.tracing, func() error {
+		err := j.Exclusively(r.tracing, func() error {
 			if written = len(r.trace.Unstored()) > maxSharedEvents; written {
 				return r.attachTrace(ctx, entry, write)
 			}
@@ -48,11 +48,11 @@ func (r *plainRun) withTrace(ctx context.Context, entry *journal.Entry, write fu
 
 // storeTrace stores at least the first n events, in notes.
 func (r *plainRun) storeTrace(ctx context.Context, n int) error {
-	j := &r.journal
+	j := &r.Journal
 	if r.trace.Stored() >= n {
 		return nil
 	}
-	return j.exclusively(r.tracing, func() error {
+	return j.Exclusively(r.tracing, func() error {
 		if r.trace.Stored() >= n {
 			return nil
 		}
@@ -63,7 +63,7 @@ func (r *plainRun) storeTrace(ctx context.Context, n int) error {
 func (r *plainRun) attachTrace(ctx context.Context, carrier *journal.Entry, write func() error) error {
 	trace := r.trace
 	n := trace.Len()
-	for _, note := range journal.Attach(trace.Unstored(), carrier, r.granted.FencingToken) {
+	for _, note := range journal.Attach(trace.Unstored(), carrier, r.Granted.FencingToken) {
 		if err := r.record(ctx, note.Entry); err != nil {
 			return err
 		}
@@ -77,20 +77,20 @@ func (r *plainRun) attachTrace(ctx context.Context, carrier *journal.Entry, writ
 
 func (r *plainRun) afterFirstRead() {
 	r.failing, r.spawning, r.tracing = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
-	r.trace = r.journal.entries.Trace(journal.LastContinue(&r.process))
-	r.trace.Strict = rules.Strict(&r.process)
+	r.trace = r.Journal.Entries.Trace(journal.LastContinue(&r.Process))
+	r.trace.Strict = rules.Strict(&r.Process)
 }
 
 // record stores an entry. The effect has already happened, so it keeps trying for as long as the
 // lease is trusted, even if ctx is done.
 func (r *plainRun) record(ctx context.Context, entry *journal.Entry) error {
-	return r.withTrace(ctx, entry, func() error { return r.append(ctx, entry) })
+	return r.withTrace(ctx, entry, func() error { return r.Append(ctx, entry) })
 }
 
 // recordSome stores as many of the writes as fit into one atomic batch, and returns their number.
 func (r *plainRun) recordSome(ctx context.Context, writes []journal.Write) (written int, err error) {
 	err = r.withTrace(ctx, writes[0].Entry, func() (err error) {
-		written, err = r.appendSome(ctx, writes)
+		written, err = r.AppendSome(ctx, writes)
 		return err
 	})
 	return written, err

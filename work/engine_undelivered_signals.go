@@ -47,9 +47,9 @@ func (w *signalWaits) report(j *journal.Journal) journal.Deliveries {
 // recordUndelivered tells the leader which signals to pass on although the waits of the handler, which
 // has succeeded, have taken them.
 func (r *plainRun) recordUndelivered() (leftovers, error) {
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j := &r.Journal
+	j.Lock()
+	defer j.Unlock()
 	p := r.pass
 	left := leftovers{steps: p.dropped}
 	if p.replay == nil {
@@ -63,5 +63,5 @@ func (r *plainRun) recordUndelivered() (leftovers, error) {
 	if left.signals == nil || p.nextInput == nil && !p.replay.HasSubmitted(left.signals) {
 		return left, nil // a warning is all that can become of them
 	}
-	return left, r.record(r.lease.Context(), journal.UndeliveredNote(left.signals, r.granted.FencingToken))
+	return left, r.record(r.Lease.Context(), journal.UndeliveredNote(left.signals, r.Granted.FencingToken))
 }

@@ -44,7 +44,7 @@ func (c *call) awaitReady(ctx context.Context, check func(*call) progress) (p pr
 // prepare, because what it reads may be that the job is canceled.
 func (c *call) refresh(ctx context.Context, on jobs.Condition) error {
 	if on.Listens() {
-		if err := c.read(ctx, c.run.journal.reads+1); err != nil {
+		if err := c.read(ctx, c.run.Journal.Reads+1); err != nil {
 			return err
 		}
 	}
@@ -60,7 +60,7 @@ func (c *call) waitFor(ctx context.Context, check func(*call) progress) *wait {
 	if ids := childIDs(w.Condition); len(ids) > 0 {
 		w.poll = func() {
 			if c.run.readChildren(ctx, ids) == nil && w.Listens() {
-				_ = c.run.readJournal(ctx, c.run.journal.reads+1) // the next poll sees what it has missed
+				_ = c.run.ReadJournal(ctx, c.run.Journal.Reads+1) // the next poll sees what it has missed
 			}
 		}
 	}

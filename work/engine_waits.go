@@ -11,7 +11,7 @@ import (
 func (r *plainRun) timer(ctx context.Context, name string, start *journal.Entry) future {
 	f := new(plainFuture)
 	f.check = func(c *call) progress {
-		return progressOf(jobs.CheckTimer(f.path, c.replay.Start(f.path).DueMs(), c.run.journal.nowMs()))
+		return progressOf(jobs.CheckTimer(f.path, c.replay.Start(f.path).DueMs(), c.run.Journal.NowMs()))
 	}
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
 		p, err := c.awaitReady(ctx, f.check)

@@ -4,7 +4,7 @@ package work
 
 // chooseEngine goes by the claim, which has recorded whether the job is a workflow.
 func chooseEngine(a *attempt) engine {
-	if a.process.Runs.Workflow != "" {
+	if a.Process.Runs.Workflow != "" {
 		return &workflowHost{handlerRun: handlerRun{attempt: a}}
 	}
 	return &plainRun{attempt: a}

@@ -58,7 +58,7 @@ func HandleFailure[In any](w *Worker, kind string, fn func(ctx context.Context, 
 			ID: record.ID, Kind: record.Identity.Kind, State: state,
 			Code: cmp.Or(output.Code, state.String()), Message: cmp.Or(output.Message, "the job ended as "+state.String()), attempt: &run.attempt,
 		}
-		failed.input, failed.inputErr = run.attempt.inputOf(&record)
+		failed.input, failed.inputErr = run.attempt.InputOf(&record)
 		if failed.inputErr != nil && failureOf(failed.inputErr).Code != FailureValueLost {
 			return nil, failed.inputErr
 		}
@@ -70,16 +70,16 @@ func HandleFailure[In any](w *Worker, kind string, fn func(ctx context.Context, 
 const deniedSnooze = 30 * time.Second
 
 // readFailedJob returns the finished job whose failure this one handles.
-func (r *attempt) readFailedJob() (record registry.ProcessRecord, err error) {
-	link := r.process.Runs.FailureOf
+func (a *attempt) readFailedJob() (record registry.ProcessRecord, err error) {
+	link := a.Process.Runs.FailureOf
 	if link == nil {
-		return record, Fail(FailureNoFailedJob, fmt.Errorf("kind %q is a failure handler: name it in the option on_failure of another job, instead of submitting it", r.Kind()))
+		return record, Fail(FailureNoFailedJob, fmt.Errorf("kind %q is a failure handler: name it in the option on_failure of another job, instead of submitting it", a.Kind()))
 	}
-	record, err = getJob(registry.WithReadLevel(r.lease.Context(), registry.Linearizable), r.worker.registry, link.ProcessID)
+	record, err = getJob(registry.WithReadLevel(a.Lease.Context(), registry.Linearizable), a.worker.registry, link.ProcessID)
 	switch {
-	case errors.Is(err, registry.ErrPermissionDenied) && r.worker.checking == nil:
+	case errors.Is(err, registry.ErrPermissionDenied) && a.worker.checking == nil:
 		// The handler must not run out of attempts before an operator has replaced the token.
-		r.worker.logger.Error("cannot read the failed job; give the worker a token that also covers its kind", "job", r.ID(), "failed_job", link.ProcessID, "error", err)
+		a.worker.logger.Error("cannot read the failed job; give the worker a token that also covers its kind", "job", a.ID(), "failed_job", link.ProcessID, "error", err)
 		return record, Snooze(deniedSnooze)
 	case err != nil:
 		return record, fmt.Errorf("cannot read the failed job `%s`: %w", link.ProcessID, err)

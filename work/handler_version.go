@@ -38,7 +38,7 @@ func HandleWith[In, Out any](w *Worker, kind string, fn func(ctx context.Context
 //	if run.HandlerVersion() >= 2 {
 //		_, err = work.Do(ctx, run, "check fraud", checkFraud)
 //	}
-func (r *Run) HandlerVersion() int { return int(r.attempt.process.Runs.HandlerVersion) }
+func (r *Run) HandlerVersion() int { return int(r.attempt.Process.Runs.HandlerVersion) }
 
 // declaredOptions returns what the options of a handler say. Without a version, that is 0.
 func declaredOptions(kind string, opts []HandlerOption) (version uint32, checkable bool, err error) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // getJob reads a job, whose input or result may be a placeholder.
@@ -23,7 +24,7 @@ func largeResultOf(job *registry.ProcessRecord) *registry.ValueLocation {
 // awaitLargeResult downloads the result of a job, and waits while the store is unavailable.
 func awaitLargeResult(ctx context.Context, r registry.Registry, at registry.ValueLocation) (value registry.JSON, err error) {
 	err = poll(ctx, func() (_ bool, err error) {
-		if value, err = readValue(ctx, r, at); retry.Transient(err) && !isClosed(r) {
+		if value, err = leasing.ReadValue(ctx, r, at); retry.Transient(err) && !isClosed(r) {
 			return false, nil
 		}
 		return true, err

@@ -1,43 +1,7 @@
 package work
 
-import (
-	"errors"
-	"testing"
-
-	"github.com/holdfast-registry/holdfast/registry"
-)
-
 // TakeOverJournalCache makes w use the cache of another worker.
-func (w *Worker) TakeOverJournalCache(from *Worker) { w.shared.journals = from.shared.journals }
+func (w *Worker) TakeOverJournalCache(from *Worker) { w.shared.Journals = from.shared.Journals }
 
 // JournalCacheBytes returns the size of what w has cached.
-func (w *Worker) JournalCacheBytes() int { return w.shared.journals.items.Bytes() }
-
-func TestCachedValue(t *testing.T) {
-	for _, tc := range []struct {
-		name      string
-		size      int
-		err       error
-		downloads int
-	}{
-		{"small", 20_000, nil, 1},
-		{"too large for an event", registry.MaxJSONBytes + 1, nil, 2},
-		{"failed download", 0, errors.New("the store is down"), 2},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			cache, downloads := newJournalCache(defaultJournalCacheBytes), 0
-			for range 2 {
-				value, err := cache.cachedValue(&registry.LargeValue{SHA256: "ab"}, func() (registry.JSON, error) {
-					downloads++
-					return make(registry.JSON, tc.size), tc.err
-				})
-				if len(value) != tc.size || err != tc.err {
-					t.Fatalf("got %d bytes and %v", len(value), err)
-				}
-			}
-			if downloads != tc.downloads {
-				t.Errorf("%d downloads, want %d", downloads, tc.downloads)
-			}
-		})
-	}
-}
+func (w *Worker) JournalCacheBytes() int { return w.shared.Journals.Bytes() }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // The causes with which a handler's context is canceled, besides [client.ErrLeaseLost] and
@@ -29,26 +30,26 @@ type Run struct {
 }
 
 // ID returns the ID of the job.
-func (r *Run) ID() string { return r.attempt.process.ID }
+func (r *Run) ID() string { return r.attempt.Process.ID }
 
 // Kind returns the kind of the job.
-func (r *Run) Kind() string { return r.attempt.process.Identity.Kind }
+func (r *Run) Kind() string { return r.attempt.Process.Identity.Kind }
 
 // Labels returns a copy of the job's labels: see [Label].
-func (r *Run) Labels() map[string]string { return labelMap(r.attempt.process.Policy.Labels) }
+func (r *Run) Labels() map[string]string { return labelMap(r.attempt.Process.Policy.Labels) }
 
 // Process returns the job's registry record as of the start of the attempt. A large input is only
 // referred to; see [registry.LargeValue].
-func (r *Run) Process() registry.ProcessRecord { return r.attempt.process }
+func (r *Run) Process() registry.ProcessRecord { return r.attempt.Process }
 
 // Attempt returns how many times the job has been dispatched, starting at 1. Resuming after a
 // suspension counts as a dispatch, so this is not the number of failures.
-func (r *Run) Attempt() uint64 { return r.attempt.number }
+func (r *Run) Attempt() uint64 { return r.attempt.Number }
 
 // Lease returns the attempt's lease. Pass its fencing token, run.Lease().Fence().FencingToken, to
 // external stores so that they can reject a superseded worker. The worker releases the lease; the
 // handler must not.
-func (r *Run) Lease() *client.Lease { return r.attempt.lease }
+func (r *Run) Lease() *client.Lease { return r.attempt.Lease }
 
 // Progress stores value, as JSON, as the job's progress, for [Status] and [Watch] to read. Each
 // call is a replicated write and counts against [registry.MaxEventsPerProcess]. If the value can
@@ -97,4 +98,4 @@ func (r *Run) Replaying(ctx context.Context) bool {
 // the handler is replayed from the top, perhaps on another worker, and gets the recorded outcomes.
 //
 // The calls of a workflow never return it: see [HandleWorkflow].
-var ErrWaiting = errWaiting
+var ErrWaiting = leasing.ErrWaiting

@@ -44,6 +44,6 @@ func IdempotencyKey(ctx context.Context) string {
 		panic("work.IdempotencyKey needs the context that work.Do passes to the innermost step's function")
 	}
 	s.step.checkKeyIsCurrent()
-	id, epoch := rules.KeyScope(&s.step.handler.attempt.process)
+	id, epoch := rules.KeyScope(&s.step.handler.attempt.Process)
 	return journal.IdempotencyKey(id, epoch, s.path+s.step.keySuffix)
 }

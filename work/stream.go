@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // Stream returns a writer for one of the job's output streams, such as a model's tokens or a log, which
@@ -67,7 +68,7 @@ func Follow(ctx context.Context, r registry.Registry, id, name, cursor string) i
 			}
 			// The in-memory registry does not wait.
 			tries, query.Cursor = 0, page.Cursor
-			if err == nil && len(page.Chunks) == 0 && query.WaitMs > 0 && !retry.Sleep(ctx, gatherTime) {
+			if err == nil && len(page.Chunks) == 0 && query.WaitMs > 0 && !retry.Sleep(ctx, leasing.GatherTime) {
 				err = ctx.Err()
 			}
 		}
@@ -88,7 +89,7 @@ func streamsOf(ctx context.Context, r registry.Registry) (registry.Streams, erro
 	if err := present(ctx, "registry", r); err != nil {
 		return nil, err
 	}
-	return asStreams(r)
+	return leasing.AsStreams(r)
 }
 
 // StreamToken returns a token with which a browser can follow one stream of a job, as server-sent events,

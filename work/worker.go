@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // Registry is the backend of a [Worker]: a [*client.Client], or the in-memory registry in tests.
@@ -43,7 +44,7 @@ type Worker struct {
 	misuse    error
 	schedules []*jobs.Schedule
 	sweeper   sweeper
-	shared    shared
+	shared    leasing.Shared
 	engineState
 
 	// workflowPause is set when the cluster has rejected a claim because of its workflows.
@@ -55,8 +56,8 @@ type Worker struct {
 
 	mu      sync.Mutex
 	running bool
-	// runs holds the attempts in flight.
-	runs map[*attempt]struct{}
+	// attempts holds the attempts in flight.
+	attempts map[*attempt]struct{}
 	// orphans holds the owner_bound jobs that this worker started and lost, and has not yet been
 	// able to abandon.
 	orphans map[string]registry.LeaseOwnerIdentity
@@ -73,10 +74,10 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	w := &Worker{
 		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), versions: make(map[string]uint32), misuse: misuse,
 		checkable: make(map[string]bool), workflows: make(map[string]*workflowHandler),
-		runs: make(map[*attempt]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
+		attempts: make(map[*attempt]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
 	}
 	w.sweeper.worker = w
-	w.shared = shared{registry: r, logger: w.logger, clock: w.clock, code: Code, journals: newJournalCache(w.journalCacheBytes)}
+	w.shared = leasing.Shared{Registry: r, Logger: w.logger, Clock: w.clock, Code: Code, Journals: leasing.NewJournalCache(w.journalCacheBytes)}
 	w.misuse = cmp.Or(w.misuse, w.initEngines())
 	return w
 }
@@ -104,7 +105,7 @@ func decodingInput[In, Out any](fn func(ctx context.Context, run *Run, in In) (O
 		return nil
 	}
 	return func(ctx context.Context, run *Run) (any, error) {
-		text, err := run.attempt.inputOf(&run.attempt.process)
+		text, err := run.attempt.InputOf(&run.attempt.Process)
 		if err != nil {
 			return nil, err
 		}
@@ -188,11 +189,11 @@ func (w *Worker) run(ctx context.Context) error {
 		return w.serveCheck(ctx, endpoint)
 	}
 	// Per-call options, such as a request ID, must not leak into the worker's calls.
-	ctx = registry.WithOptions(ctx, ownCalls)
+	ctx = registry.WithOptions(ctx, leasing.OwnCalls)
 	// Attempts in flight may write until the drain is over.
 	writeCtx, cancelWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelWrites()
-	w.shared.sender.begin(writeCtx)
+	w.shared.Sender.Begin(writeCtx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.lifetime, cancel)()

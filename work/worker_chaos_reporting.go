@@ -21,23 +21,23 @@ func (o *workerOptions) logEnvironment() {
 }
 
 // reportToChaos reports an event of the attempt to `holdfast break`, if that started this worker.
-func (r *attempt) reportToChaos(event probe.Event, step string, index int) {
-	if chaosURL := r.worker.chaosURL; chaosURL != "" {
-		probe.Send(chaosURL, probe.Report{Event: event, Job: r.granted.ProcessID, FencingToken: r.granted.FencingToken, Name: step, Index: index})
+func (a *attempt) reportToChaos(event probe.Event, step string, index int) {
+	if chaosURL := a.worker.chaosURL; chaosURL != "" {
+		probe.Send(chaosURL, probe.Report{Event: event, Job: a.Granted.ProcessID, FencingToken: a.Granted.FencingToken, Name: step, Index: index})
 	}
 }
 
 // reportHandlerToChaos reports the start of the handler, and returns a function that reports its return.
-func (r *attempt) reportHandlerToChaos() (returned func()) {
-	r.reportToChaos(probe.HandlerBegan, "", 0)
-	lease := r.lease.Context()
+func (a *attempt) reportHandlerToChaos() (returned func()) {
+	a.reportToChaos(probe.HandlerBegan, "", 0)
+	lease := a.Lease.Context()
 	stop := context.AfterFunc(lease, func() {
 		if errors.Is(context.Cause(lease), client.ErrLeaseLost) {
-			r.reportToChaos(probe.LeaseLost, "", 0)
+			a.reportToChaos(probe.LeaseLost, "", 0)
 		}
 	})
 	return func() {
 		stop()
-		r.reportToChaos(probe.HandlerReturned, "", 0)
+		a.reportToChaos(probe.HandlerReturned, "", 0)
 	}
 }

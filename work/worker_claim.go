@@ -152,11 +152,11 @@ func (w *Worker) claimRequest(plan slots.Plan, kinds []string) registry.ClaimNex
 // runInSlot starts an attempt, which frees its slot and then its lease, and then calls done.
 func (w *Worker) runInSlot(ctx, writeCtx context.Context, table *slots.Table, job slots.Job, done func()) {
 	growStack()
-	run := w.newAttempt(job.ClaimedProcess, job.Answered)
-	run.slots = table
-	run.slot.Began = table.Clock()
-	run.slot.Repeatable = run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1
-	s := &stages{attempt: run, ctx: ctx, writeCtx: writeCtx, done: done}
+	a := w.newAttempt(job.ClaimedProcess, job.Answered)
+	a.Slots = table
+	a.Slot.Began = table.Clock()
+	a.Slot.Repeatable = a.Process.Disposition == registry.Rerunnable && a.Process.Policy.MaxFailures != 1
+	s := &stages{attempt: a, ctx: ctx, writeCtx: writeCtx, done: done}
 	s.begin(job.Sent)
 }
 

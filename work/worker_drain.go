@@ -19,10 +19,10 @@ const unblockTimeout = time.Second
 func sorted(ids []string) []string { return slices.Sorted(slices.Values(ids)) }
 
 // recordDrained adds an attempt to Drained if the drain interrupted it.
-func (w *Worker) recordDrained(run *attempt, outcome Outcome) {
-	run.mu.Lock()
-	draining := run.draining
-	run.mu.Unlock()
+func (w *Worker) recordDrained(a *attempt, outcome Outcome) {
+	a.mu.Lock()
+	draining := a.draining
+	a.mu.Unlock()
 	if !draining {
 		return
 	}
@@ -30,9 +30,9 @@ func (w *Worker) recordDrained(run *attempt, outcome Outcome) {
 	defer w.mu.Unlock()
 	switch outcome {
 	case OutcomeReleased:
-		w.drained.Released = append(w.drained.Released, run.granted.ProcessID)
+		w.drained.Released = append(w.drained.Released, a.Granted.ProcessID)
 	case OutcomeAbandoned:
-		w.drained.Abandoned = append(w.drained.Abandoned, run.granted.ProcessID)
+		w.drained.Abandoned = append(w.drained.Abandoned, a.Granted.ProcessID)
 	}
 }
 
@@ -47,8 +47,8 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	if await(done, w.drainTimeout) {
 		return nil
 	}
-	for _, run := range w.activeRuns() {
-		run.interrupt(ErrDraining, func() { run.draining = true })
+	for _, a := range w.activeAttempts() {
+		a.interrupt(ErrDraining, func() { a.draining = true })
 	}
 	if await(done, w.stopTimeout) {
 		return nil
@@ -59,11 +59,11 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 		return nil
 	}
 	var running, steps []string
-	for _, run := range w.activeRuns() {
-		if run.inApplication() {
-			running = append(running, run.granted.ProcessID)
-			for _, step := range journal.FirstNames(run.runningSteps()) {
-				steps = append(steps, fmt.Sprintf("; step %q of %s is still running", step, run.granted.ProcessID))
+	for _, a := range w.activeAttempts() {
+		if a.inApplication() {
+			running = append(running, a.Granted.ProcessID)
+			for _, step := range journal.FirstNames(a.runningSteps()) {
+				steps = append(steps, fmt.Sprintf("; step %q of %s is still running", step, a.Granted.ProcessID))
 			}
 		}
 	}
@@ -78,9 +78,9 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 }
 
 func (w *Worker) closeLeases() {
-	for _, run := range w.activeRuns() {
+	for _, a := range w.activeAttempts() {
 		w.mu.Lock()
-		lease := run.lease
+		lease := a.Lease
 		w.mu.Unlock()
 		if lease != nil { // otherwise the cluster has not confirmed the claim
 			lease.Close()
@@ -90,16 +90,16 @@ func (w *Worker) closeLeases() {
 
 // inApplication reports whether the attempt is waiting for its handler, or for a hook or observer
 // that gets its outcome.
-func (r *attempt) inApplication() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.over != nil && !hasHappened(r.over) || r.reporting.Load()
+func (a *attempt) inApplication() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.over != nil && !hasHappened(a.over) || a.reporting.Load()
 }
 
-func (w *Worker) activeRuns() []*attempt {
+func (w *Worker) activeAttempts() []*attempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.Collect(maps.Keys(w.runs))
+	return slices.Collect(maps.Keys(w.attempts))
 }
 
 // await returns false if the time runs out before done is closed.

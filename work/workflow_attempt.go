@@ -27,7 +27,7 @@ func (h *workflowHost) runHandler(output *registry.ProcessAwaitOutput, err *erro
 }
 
 func (h *workflowHost) runWorkflow() (output registry.ProcessAwaitOutput, err error) {
-	ctx, cancel := context.WithCancelCause(h.attempt.lease.Context())
+	ctx, cancel := context.WithCancelCause(h.attempt.Lease.Context())
 	defer cancel(nil)
 	h.ctx, h.cancel = ctx, cancel
 	defer func() {
@@ -91,35 +91,35 @@ func (h *workflowHost) interruption() error {
 
 // begin reads the input and the journal, and creates the loop.
 func (h *workflowHost) begin() error {
-	run, j := h.attempt, &h.attempt.journal
-	handler := run.worker.workflows[run.Kind()]
+	a, j := h.attempt, &h.attempt.Journal
+	handler := a.worker.workflows[a.Kind()]
 	h.textSources = make(map[registry.StreamText]bool)
 	h.call = h.newCall()
 	h.submitEnds = make(map[string]submitEnds)
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	run.handler = &h.handlerRun
-	if jobs.AtMostOnce(&run.process) {
+	j.Lock()
+	defer j.Unlock()
+	a.handler = &h.handlerRun
+	if jobs.AtMostOnce(&a.Process) {
 		return Fail(FailureInvalidStep, errors.New("an at-most-once job cannot run as a workflow: register a plain handler for its kind, or use work.StepOnce"))
 	}
 	var input registry.JSON
 	err := h.call.read(h.ctx, 1)
 	if err == nil {
-		j.unlocked(func() { input, err = run.inputOf(&run.process) })
+		j.Unlocked(func() { input, err = a.InputOf(&a.Process) })
 	}
 	if err != nil {
 		return err
 	}
 	h.startReplay()
-	h.seen = j.read
+	h.seen = j.Read
 	loop := workflow.NewAttempt(h, workflow.Config{
-		Job: &run.process, Lease: &run.granted, Journal: h.replay, Inherited: j.inherited,
-		Main:    func(ctx context.Context) (any, error) { return handler.main(ctx, run.public, input) },
-		Version: handler.version, CancelCause: ErrCancelRequested, Grace: run.worker.stopTimeout,
-		OnlyReplays: run.onlyReplays,
+		Job: &a.Process, Lease: &a.Granted, Journal: h.replay, Inherited: j.Inherited,
+		Main:    func(ctx context.Context) (any, error) { return handler.main(ctx, a.public, input) },
+		Version: handler.version, CancelCause: ErrCancelRequested, Grace: a.worker.stopTimeout,
+		OnlyReplays: a.OnlyReplays,
 	})
-	run.mu.Lock()
-	defer run.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	h.loop = loop
 	h.deliverCause()
 	return nil
@@ -127,38 +127,38 @@ func (h *workflowHost) begin() error {
 
 // deliverCause ends the attempt, except after a request to cancel the job, which is an input.
 func (h *workflowHost) deliverCause() {
-	run := h.attempt
-	if h.loop == nil || run.cause == nil {
+	a := h.attempt
+	if h.loop == nil || a.cause == nil {
 		return
 	}
-	if run.draining || run.ended || run.requested.Abandon != nil {
-		h.loop.Halt(run.cause)
-		h.cancel(run.cause)
+	if a.draining || a.ended || a.requested.Abandon != nil {
+		h.loop.Halt(a.cause)
+		h.cancel(a.cause)
 	}
 	h.loop.Notify()
 }
 
 // finish leaves what the worker needs for the attempt's last write.
 func (h *workflowHost) finish(err error) {
-	run := h.attempt
-	run.journal.mu.Lock()
-	defer run.journal.mu.Unlock()
+	a := h.attempt
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
 	h.finishing, h.returned, h.nextInput = true, true, h.ending.NextInput
 	for _, ends := range h.submitEnds { // of the children that were not stored
-		run.journal.mu.afterUnlock(func() { ends.call(Job{}, cmp.Or(err, errReturned)) })
+		a.Journal.AfterUnlock(func() { ends.call(Job{}, cmp.Or(err, errReturned)) })
 	}
-	if run.journal.origin != nil && (err == nil || h.ending.Verdict != nil) {
-		run.shared.journals.forget(run.ID())
+	if a.Journal.Origin != nil && (err == nil || h.ending.Verdict != nil) {
+		a.Shared.Journals.Forget(a.ID())
 	}
-	run.mu.Lock()
-	defer run.mu.Unlock()
-	run.aborted = true // so that an unfinished cleanup is resumed
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.aborted = true // so that an unfinished cleanup is resumed
 	if problem := h.ending.Err; problem != nil && !isCancellation(problem) {
-		run.cleanup.problem = problem
+		a.cleanup.problem = problem
 	}
 	if awaits := h.ending.Awaits; awaits != nil {
 		request := awaits.Parking(h.seen, false)
-		run.parking = &parking{preferred: request, fallback: request}
+		a.parking = &parking{preferred: request, fallback: request}
 	}
 }
 
@@ -174,18 +174,18 @@ func (h *workflowHost) handlerResult(output *registry.ProcessAwaitOutput, err er
 
 // finalResult ends the job of a workflow that has failed for good, or was canceled. Spec 17.5.
 func (h *workflowHost) finalResult(err error) result {
-	run, verdict := h.attempt, h.ending.Verdict
-	stop := run.stopRequests()
+	a, verdict := h.attempt, h.ending.Verdict
+	stop := a.stopRequests()
 	stop.Cancel = cmp.Or(stop.Cancel, h.loop.Workflow().CancelReason()) // a continue can keep the cancellation without its request
-	end := jobs.End{Output: stop.Output(&run.process, false, nowMs())}
-	run.warnOfFailedCleanup(end.Output)
+	end := jobs.End{Output: stop.Output(&a.Process, false, nowMs())}
+	a.warnOfFailedCleanup(end.Output)
 	if end.Output == nil {
 		failure := h.FailureOf(err)
-		run.worker.addTraceback(failure, err, nil)
+		a.worker.addTraceback(failure, err, nil)
 		failure.Final = false // every such failure is, so only its causes can tell whether the job needs attention
-		end.Output = cmp.Or(jobs.AfterFailure(&run.process, h.loop.Journal.Journal, failure).Output, new(journal.Failed(failure.Code, failure.Message)))
-		if note := end.TracebackNote(&run.process, failure); note != nil {
-			run.recordLastNote(note)
+		end.Output = cmp.Or(jobs.AfterFailure(&a.Process, h.loop.Journal.Journal, failure).Output, new(journal.Failed(failure.Code, failure.Message)))
+		if note := end.TracebackNote(&a.Process, failure); note != nil {
+			a.recordLastNote(note)
 		}
 	}
 	if stop.Abandon == nil { // an abandoned job has no place for a verdict

@@ -225,7 +225,7 @@ func (h *workflowHost) shouldContinueAsNew(ctx context.Context, name string) (bo
 }
 
 func (h *workflowHost) journalIsLong(context.Context) (bool, error) {
-	h.attempt.journal.mu.Lock()
-	defer h.attempt.journal.mu.Unlock()
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
 	return h.loop.Journal.Long(), nil
 }

@@ -43,16 +43,16 @@ func (h *workflowHost) newCall() *baseCall {
 
 // locked calls f with the journal's lock.
 func (h *workflowHost) locked(f func(c *baseCall) error) error {
-	h.attempt.journal.mu.Lock()
-	defer h.attempt.journal.mu.Unlock()
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
 	return f(h.call)
 }
 
 // blocking is like locked, for a request that may have to wait for room or for the value store. The
 // attempt then lends its slot, or yields unless it has work that the journal lacks.
 func (h *workflowHost) blocking(holdsWork bool, f func(c *baseCall) error) error {
-	h.attempt.journal.mu.Lock()
-	defer h.attempt.journal.mu.Unlock()
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
 	h.blocked++
 	defer func() { h.blocked-- }()
 	if holdsWork || h.loop.HoldsWork() {
@@ -87,8 +87,8 @@ func (h *workflowHost) Write(writes []journal.Write) error {
 			writes = writes[written:]
 			h.postponeWatch()
 		}
-		if j := &h.attempt.journal; j.stale() { // a cancellation may have come before the write
-			return c.read(h.ctx, j.reads+1)
+		if j := &h.attempt.Journal; j.Stale() { // a cancellation may have come before the write
+			return c.read(h.ctx, j.Reads+1)
 		}
 		return nil
 	})
@@ -97,18 +97,18 @@ func (h *workflowHost) Write(writes []journal.Write) error {
 // postponeWatch restarts the delay before the watch for cancellations, since a write reveals them too.
 func (h *workflowHost) postponeWatch() {
 	w, timer := h.attempt.worker, h.attempt.supervisor.timer
-	if timer != nil && w.clock()-h.attempt.began < w.maxPostponement() && timer.Stop() {
+	if timer != nil && w.clock()-h.attempt.Began < w.maxPostponement() && timer.Stop() {
 		timer.Reset(w.followDelay())
 	}
 }
 
 // appendSome avoids a batch for a single entry, which can then share a call with those of other jobs.
 func (h *workflowHost) appendSome(writes []journal.Write) (written int, err error) {
-	ctx := h.attempt.lease.Context()
+	ctx := h.attempt.Lease.Context()
 	if len(writes) == 1 && writes[0].Child == nil {
-		return 1, h.attempt.append(ctx, writes[0].Entry)
+		return 1, h.attempt.Append(ctx, writes[0].Entry)
 	}
-	return h.attempt.appendSome(ctx, writes)
+	return h.attempt.AppendSome(ctx, writes)
 }
 
 func (h *workflowHost) writeError(c *baseCall, writes []journal.Write, err error) error {
@@ -121,7 +121,7 @@ func (h *workflowHost) writeError(c *baseCall, writes []journal.Write, err error
 		case w.Entry.Kind == journal.KindClosing && errors.Is(err, registry.ErrReplayConflict):
 			return workflow.ErrOutdated
 		case w.Entry.Child != "" && errors.Is(err, registry.ErrLifeEnded):
-			h.attempt.journal.children.forgetFailures()
+			h.attempt.Journal.Children.ForgetFailures()
 			return workflow.ErrOutdated
 		}
 	}
@@ -129,16 +129,16 @@ func (h *workflowHost) writeError(c *baseCall, writes []journal.Write, err error
 }
 
 func (h *workflowHost) Refresh(children []string) (finished map[string]*jobs.FinishedChild, nowMs uint64, err error) {
-	j := &h.attempt.journal
+	j := &h.attempt.Journal
 	err = h.locked(func(c *baseCall) error {
-		beforeMs := j.nowMs()
-		if err := c.read(h.ctx, j.reads+1); err != nil {
+		beforeMs := j.NowMs()
+		if err := c.read(h.ctx, j.Reads+1); err != nil {
 			return err
 		}
-		nowMs, h.seen = max(beforeMs, j.clockMs), j.read
+		nowMs, h.seen = max(beforeMs, j.ClockMs), j.Read
 		return h.attempt.readChildren(h.ctx, children)
 	})
-	return j.children.finished, nowMs, err
+	return j.Children.Finished, nowMs, err
 }
 
 func (h *workflowHost) ValueOf(outcome *journal.Entry) (value registry.JSON, err error) {
@@ -157,15 +157,15 @@ func (h *workflowHost) ValueOf(outcome *journal.Entry) (value registry.JSON, err
 
 func (h *workflowHost) AcquirePermits(requests []registry.PermitRequest) (statuses []registry.PermitStatus, err error) {
 	err = h.blocking(true, func(*baseCall) (err error) {
-		h.attempt.journal.unlocked(func() { statuses, err = h.attempt.acquirePermits(h.ctx, requests) })
+		h.attempt.Journal.Unlocked(func() { statuses, err = h.attempt.AcquirePermits(h.ctx, requests) })
 		return jobs.PermitError(err)
 	})
 	return statuses, err
 }
 
 func (h *workflowHost) MayStart() error {
-	if h.attempt.mayHaveTimedOut() {
-		if status, _, err := h.attempt.checkFence(h.attempt.whileLeased(h.ctx)); err != nil || status.TimedOut {
+	if h.attempt.MayHaveTimedOut() {
+		if status, _, err := h.attempt.CheckFence(h.attempt.WhileLeased(h.ctx)); err != nil || status.TimedOut {
 			return cmp.Or(err, errTimedOut)
 		}
 	}
@@ -173,25 +173,25 @@ func (h *workflowHost) MayStart() error {
 }
 
 func (h *workflowHost) NowMs() uint64 {
-	h.attempt.journal.mu.Lock()
-	defer h.attempt.journal.mu.Unlock()
-	return h.attempt.journal.nowMs()
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
+	return h.attempt.Journal.NowMs()
 }
 
 func (h *workflowHost) Stop() jobs.Stop { return h.attempt.stopRequests() }
 
-func (h *workflowHost) Draining() bool { return h.attempt.slots.Ctx.Err() != nil }
+func (h *workflowHost) Draining() bool { return h.attempt.Slots.Ctx.Err() != nil }
 
-func (h *workflowHost) HasFreeSlot() bool { return h.attempt.slots.HasFreeSlot() }
+func (h *workflowHost) HasFreeSlot() bool { return h.attempt.Slots.HasFreeSlot() }
 
 func (h *workflowHost) Log(message string, err error) {
 	h.attempt.worker.logger.Warn(message, "job", h.loop.Job.ID, "error", err)
 }
 
 func (h *workflowHost) Warn(code, message string) {
-	h.attempt.journal.mu.Lock()
-	defer h.attempt.journal.mu.Unlock()
-	h.attempt.warn(code, message)
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
+	h.attempt.Warn(code, message)
 }
 
 func (h *workflowHost) FailureOf(err error) *jobs.Failure {
@@ -233,8 +233,8 @@ func (h *workflowHost) rejectInStep(ctx context.Context) error {
 
 // admitPlainCall ends the attempt because of a call that only plain handlers have.
 func (h *workflowHost) admitPlainCall(ctx context.Context) error {
-	h.attempt.journal.mu.Lock()
-	defer h.attempt.journal.mu.Unlock()
+	h.attempt.Journal.Lock()
+	defer h.attempt.Journal.Unlock()
 	err := Code(FailureNotDeterministic, fmt.Errorf("a workflow cannot make the call at %s: "+
 		"use work.Do, work.Timer, work.OnSignal, work.Question, work.Spawn or Run.HandlerVersion", workflow.CallerLine()))
 	err = cmp.Or(h.rejectInStep(ctx), err)

@@ -45,7 +45,7 @@ type turnWriter struct {
 func (t *turnWriter) Write(p []byte) (int, error) {
 	h := t.host
 	misuse := rules.ValidateStreamName(t.name)
-	source := fmt.Sprint("work.attempt/", h.attempt.number)
+	source := fmt.Sprint("work.attempt/", h.attempt.Number)
 	switch {
 	case h.silent():
 		return len(p), nil
@@ -67,7 +67,7 @@ func (t *turnWriter) Write(p []byte) (int, error) {
 			isFirst := !h.textSources[text]
 			h.textSources[text] = true
 			text.Text, text.First = strings.ToValidUTF8(string(data[:whole]), "\uFFFD"), isFirst
-			h.attempt.queueText(text)
+			h.attempt.QueueText(text)
 		}
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
@@ -39,7 +40,7 @@ func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
 }
 
 func (h *workflowHost) optionsOf(step stepCall) *stepOptions {
-	o := step.options(&h.attempt.process)
+	o := step.options(&h.attempt.Process)
 	o.Jitter = true
 	return o
 }
@@ -53,12 +54,12 @@ type workflowStep struct {
 	fn        func(context.Context) (any, error)
 	options   *stepOptions
 	// The journal's lock guards the rest.
-	meter meter
+	meter leasing.Meter
 	pause *journal.KeyPause
 }
 
 func (h *workflowHost) newStep(execution *workflow.Execution, fn func(context.Context) (any, error), o *stepOptions) workflow.StepRun {
-	return &workflowStep{host: h, execution: execution, fn: fn, options: o, meter: meter{PermitRequest: o.permit}}
+	return &workflowStep{host: h, execution: execution, fn: fn, options: o, meter: leasing.Meter{PermitRequest: o.permit}}
 }
 
 func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) (entry *journal.Entry) {
@@ -85,7 +86,7 @@ func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) 
 // runOnce returns a *StepError if ctx has cut the run off. Any other error ends the attempt.
 func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFunc, c *baseCall) (entry *journal.Entry, err error) {
 	path, fn, o := s.execution.Path, s.fn, *s.options
-	step := &stepFunction{depth: 1, path: path, source: string(path), meter: &s.meter, keySuffix: s.host.replay.KeySuffix(&c.attempt.process, path)}
+	step := &stepFunction{depth: 1, path: path, source: string(path), meter: &s.meter, keySuffix: s.host.replay.KeySuffix(&c.attempt.Process, path)}
 	fnCtx := ctx
 	if o.Database != nil || c.observed != nil { // the read of the step's row and the hooks need ctx afterwards
 		fnCtx, cancel = context.WithCancelCause(ctx)
@@ -121,18 +122,18 @@ func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFu
 // notePause charges nothing for a request that the provider has not processed.
 func (s *workflowStep) notePause(err error) {
 	s.pause = pauseOf(err)
-	if s.pause != nil && len(s.meter.reported) == 0 {
+	if s.pause != nil && len(s.meter.Reported) == 0 {
 		for _, amount := range s.options.permit.Estimate {
-			s.meter.reported = append(s.meter.reported, registry.Amount{Unit: amount.Unit})
+			s.meter.Reported = append(s.meter.Reported, registry.Amount{Unit: amount.Unit})
 		}
 	}
 }
 
 func (s *workflowStep) Settle() journal.Settlement {
-	s.host.attempt.journal.mu.Lock()
-	defer s.host.attempt.journal.mu.Unlock()
-	s.meter.settled = true
-	settlement := s.meter.settlement()
+	s.host.attempt.Journal.Lock()
+	defer s.host.attempt.Journal.Unlock()
+	s.meter.Settled = true
+	settlement := s.meter.Settlement()
 	settlement.Pause = s.pause
 	return settlement
 }

@@ -166,7 +166,7 @@ func All() []Mutant {
 			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
 				{File: "work/attempt_state.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
-				{File: "work/attempt_completion.go", Old: `case r.unstorable != nil:`, New: `case false:`},
+				{File: "work/attempt_completion.go", Old: `case a.unstorable != nil:`, New: `case false:`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
@@ -181,17 +181,17 @@ func All() []Mutant {
 		},
 		{
 			Name: "failure_lost", Breaks: "a step's final failure is not recorded",
-			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `return j.exclusively(c.run.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(c.run.failing, func() error { return nil })`}},
+			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `return j.Exclusively(c.run.failing, func() error { return c.write(ctx, entry) })`, New: `return j.Exclusively(c.run.failing, func() error { return nil })`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
 			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop body",
-			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `c.place()`, New: `if c.place(); r.number > 1 { c.scope = c.step.path }`}},
+			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `c.place()`, New: `if c.place(); r.Number > 1 { c.scope = c.step.path }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
 			Name: "key_per_attempt", Breaks: "a step's idempotency key depends on the attempt",
-			Edits: []variant.Edit{{File: "work/step_scope.go", Old: `(id, epoch, s.path+`, New: `(id, epoch+s.step.pass.run.attempt, s.path+`}},
+			Edits: []variant.Edit{{File: "work/step_scope.go", Old: `(id, epoch, s.path+`, New: `(id, epoch+s.step.handler.attempt.Number, s.path+`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.KeysAreStable}},
 		},
 		{
@@ -274,7 +274,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_dropped", Breaks: "a worker gives up a result that does not fit",
-			Edits: []variant.Edit{{File: "work/leasing_state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
+			Edits: []variant.Edit{{File: "work/internal/leasing/state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
 			Run:   Run{"jobs", "fill", 15 * time.Second, []check.Sentence{check.ResultsWait}},
 		},
 		{

@@ -33,7 +33,7 @@ func replayRules() []Mutant {
 		rule("late_unawaited", "a replay does not wait for the late call", lateCalls, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
 		rule("unconfirmed", "a suspension is never confirmed", "work/engine_suspend_provisional.go", "if s.cancelRisks.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
-		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/engine_suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
+		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/engine_suspend_provisional.go", "if !p.runsOn && !r.StopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
 		rule("cancel_early", "a strict replay is canceled from the start", "work/engine_replay_cancellation.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", ", strict: a replay takes another path [cleanup"),
 		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/engine_step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
@@ -51,7 +51,7 @@ func replayRules() []Mutant {
 			with("race", "waits for its timeout"),
 		rule("not_provisional", "a suspension has no fallback wake", suspend, "preferred.Parking(read, p.hasNamedCalls)", "preferred.Parking(read, false)", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
 			with("request", "never sent"),
-		rule("map_unbounded", "Map ignores its limit", "work/engine_map.go", "openSlots(outer, limit)", "openSlots(outer, len(items))", "TestMap_RunsEveryItemWithinItsLimit").
+		rule("map_unbounded", "Map ignores its limit", "work/engine_map.go", "openSlots(outer, limit)", "openSlots(outer, count)", "TestMap_RunsEveryItemWithinItsLimit").
 			with("map", "exceeds its limit"),
 	}
 }

@@ -46,10 +46,10 @@ func ofTrees() []Mutant {
 			"fsm/tree.go", orphaned, `parent == nil && false`, check.TreesGoWhole),
 		restored,
 		mutant("spawn_unfenced", "a spawn has no fence",
-			"work/leasing_writes.go", `r.granted.Fence(), writes`, `nil, writes`, check.StaleSpawnsNothing),
+			"work/internal/leasing/writes.go", `a.Granted.Fence(), writes`, `nil, writes`, check.StaleSpawnsNothing),
 		mutant("spawn_apart", "a child is registered apart from its journal entry",
-			"work/leasing_writes.go", `if operations, appends, err =`, `writes = append(writes[:0:0], writes...)
-			for i, w := range writes { if w.Child != nil { _, _ = r.registry.RegisterProcess(ctx, *w.Child); writes[i].Child = nil } }
+			"work/internal/leasing/writes.go", `if operations, appends, err =`, `writes = append(writes[:0:0], writes...)
+			for i, w := range writes { if w.Child != nil { _, _ = a.Shared.Registry.RegisterProcess(ctx, *w.Child); writes[i].Child = nil } }
 			if operations, appends, err =`, check.OneChildAName),
 	}
 }

@@ -180,8 +180,8 @@ var rules = []rule{
 	{
 		name:        "work is made of the client and the registry's words",
 		reason:      "what its workers do, users can do with the same calls, and they link no server with it",
-		from:        exactly("/work", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow"),
-		banned:      oursBut(append(words, "/client", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/rehearsal", "/internal/core/locks", "/internal/core/retry", "/internal/core/cron")...),
+		from:        exactly("/work", "/work/internal/leasing", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow"),
+		banned:      oursBut(append(words, "/client", "/work/internal/leasing", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/rehearsal", "/internal/core/locks", "/internal/core/retry", "/internal/core/cron")...),
 		exampleFrom: "/work", example: "/decide",
 	},
 	{

@@ -65,7 +65,7 @@ func inspectStack() (inBranch, panicking bool) {
 // CallerLine returns the file and line from which the application has called package work.
 func CallerLine() string {
 	work := strings.TrimSuffix(reflect.TypeFor[branch]().PkgPath(), "/internal/workflow")
-	ours := []string{work + ".", work + "/worksql.", work + "/internal/workflow.", "runtime."}
+	ours := []string{work + ".", work + "/worksql.", work + "/internal/workflow.", work + "/internal/leasing.", "runtime."}
 	var callers [32]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers[:])])
 	for more := true; more; {

@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"context"
@@ -26,20 +26,20 @@ func (l *journalLock) Unlock() {
 	}
 }
 
-// afterUnlock defers f until the caller, which holds the lock, next releases it.
-func (l *journalLock) afterUnlock(f func()) {
+// AfterUnlock defers f until the caller, which holds the lock, next releases it.
+func (l *journalLock) AfterUnlock(f func()) {
 	l.deferred = append(l.deferred, f)
 }
 
-// flushDeferred makes the deferred calls now, so that they do not use up the timeout of a step.
-func (j *runJournal) flushDeferred() {
-	if len(j.mu.deferred) > 0 {
-		j.unlocked(func() {})
+// FlushDeferred makes the deferred calls now, so that they do not use up the timeout of a step.
+func (j *Journal) FlushDeferred() {
+	if len(j.deferred) > 0 {
+		j.Unlocked(func() {})
 	}
 }
 
-// logAfterUnlock logs a line about the job, for a caller that holds the journal's lock.
-func (r *leased) logAfterUnlock(level slog.Level, message string, args ...any) {
-	args = append([]any{"job", r.process.ID}, args...)
-	r.journal.mu.afterUnlock(func() { r.shared.logger.Log(context.Background(), level, message, args...) })
+// LogAfterUnlock logs a line about the job, for a caller that holds the journal's lock.
+func (a *Attempt) LogAfterUnlock(level slog.Level, message string, args ...any) {
+	args = append([]any{"job", a.Process.ID}, args...)
+	a.Journal.AfterUnlock(func() { a.Shared.Logger.Log(context.Background(), level, message, args...) })
 }

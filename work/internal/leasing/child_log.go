@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"sync"
@@ -31,7 +31,7 @@ const (
 )
 
 // childLogOf returns the log of a job whose journal has this origin.
-func (c journalCache) childLogOf(id string, origin *logOrigin) *childLog {
+func (c JournalCache) childLogOf(id string, origin *logOrigin) *childLog {
 	item, _ := c.items.Get(cacheKey{childrenOf: id})
 	if log, ok := item.(*childLog); ok && origin != nil && *log.origin == *origin {
 		return log
@@ -40,7 +40,7 @@ func (c journalCache) childLogOf(id string, origin *logOrigin) *childLog {
 }
 
 // keepChildLog stores a log, or updates its size.
-func (c journalCache) keepChildLog(id string, log *childLog) {
+func (c JournalCache) keepChildLog(id string, log *childLog) {
 	log.mu.Lock()
 	defer log.mu.Unlock()
 	if log.origin != nil {

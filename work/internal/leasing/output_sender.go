@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"context"
@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// gatherTime is the interval between a worker's writes of text, unless a job is waiting for one.
-	gatherTime = 50 * time.Millisecond
+	// GatherTime is the interval between a worker's writes of text, unless a job is waiting for one.
+	GatherTime = 50 * time.Millisecond
 	// maxSentBytes keeps a call below the limit for requests.
 	maxSentBytes = registry.MaxRequestBytes / 4
 	// sendTimeout bounds one call, after which the writes of lost leases are left out.
 	sendTimeout = 10 * time.Second
 )
 
-// streamSender sends the text of all of a worker's jobs, one call at a time. Its goroutine runs only
+// OutputSender sends the text of all of a worker's jobs, one call at a time. Its goroutine runs only
 // while there is text. Spec 10.4.
-type streamSender struct {
+type OutputSender struct {
 	// mu guards these fields and every outbox.
 	mu sync.Mutex
 	// ctx is canceled when the worker must stop writing.
@@ -36,8 +36,8 @@ type streamSender struct {
 
 // outbox has the unsent text of one attempt.
 type outbox struct {
-	run   *leased
-	texts []unsentText
+	attempt *Attempt
+	texts   []unsentText
 	// queued and sent count bytes of text. Dropped text counts as sent.
 	queued, sent int
 	sequence     uint64
@@ -52,24 +52,25 @@ type unsentText struct {
 	data []byte
 }
 
-func (s *streamSender) begin(writeCtx context.Context) {
+// Begin is called when the worker starts.
+func (s *OutputSender) Begin(writeCtx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ctx = writeCtx
 }
 
-// queueText hands text to the worker's sender. It does not block.
-func (r *leased) queueText(t registry.StreamText) {
-	w, s := r.shared, &r.shared.sender
-	if r.onlyReplays {
+// QueueText hands text to the worker's sender. It does not block.
+func (a *Attempt) QueueText(t registry.StreamText) {
+	s := &a.Shared.Sender
+	if a.OnlyReplays {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := r.outbox.Load()
+	o := a.outbox.Load()
 	if o == nil {
-		o = &outbox{run: r, progress: make(chan struct{})}
-		r.outbox.Store(o)
+		o = &outbox{attempt: a, progress: make(chan struct{})}
+		a.outbox.Store(o)
 	}
 	o.add(t)
 	if !o.listed {
@@ -77,7 +78,7 @@ func (r *leased) queueText(t registry.StreamText) {
 	}
 	if !s.running {
 		s.running, s.flush = true, make(chan struct{}, 1)
-		go w.sendText(s.ctx, s.flush)
+		go a.Shared.sendText(s.ctx, s.flush)
 	}
 }
 
@@ -99,7 +100,7 @@ func (o *outbox) add(t registry.StreamText) {
 // take removes the texts for the next write. size includes their names.
 func (o *outbox) take() (write registry.StreamWrite, size int) {
 	o.sequence++
-	write = registry.StreamWrite{ProcessID: o.run.granted.ProcessID, Fence: *o.run.granted.Fence(), Sequence: o.sequence}
+	write = registry.StreamWrite{ProcessID: o.attempt.Granted.ProcessID, Fence: *o.attempt.Granted.Fence(), Sequence: o.sequence}
 	for _, t := range o.texts {
 		next := len(t.data) + len(t.Stream) + len(t.Source) + 16
 		if len(write.Texts) == registry.MaxStreamWrites || size > 0 && size+next > registry.MaxStreamWriteBytes {
@@ -112,22 +113,22 @@ func (o *outbox) take() (write registry.StreamWrite, size int) {
 	return write, size + len(write.ProcessID) + 64
 }
 
-// awaitOutbox blocks while an attempt has too much unsent text.
-func (r *leased) awaitOutbox() error {
-	r.flushText(registry.MaxStreamWriteBytes)
-	return r.lease.Err()
+// AwaitOutbox blocks while an attempt has too much unsent text.
+func (a *Attempt) AwaitOutbox() error {
+	a.FlushText(registry.MaxStreamWriteBytes)
+	return a.Lease.Err()
 }
 
-// flushText returns once all but the last except bytes of the text so far are stored, or the lease is
+// FlushText returns once all but the last except bytes of the text so far are stored, or the lease is
 // lost.
-func (r *leased) flushText(except int) {
-	o, s := r.outbox.Load(), &r.shared.sender
+func (a *Attempt) FlushText(except int) {
+	o, s := a.outbox.Load(), &a.Shared.Sender
 	if o == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for goal := o.queued - except; o.sent < goal && r.lease.Err() == nil; s.mu.Lock() {
+	for goal := o.queued - except; o.sent < goal && a.Lease.Err() == nil; s.mu.Lock() {
 		progress := o.progress
 		select {
 		case s.flush <- struct{}{}:
@@ -136,22 +137,22 @@ func (r *leased) flushText(except int) {
 		s.mu.Unlock()
 		select {
 		case <-progress:
-		case <-r.lease.Context().Done():
+		case <-a.Lease.Context().Done():
 		}
 	}
 }
 
 // sendText runs until no job has text left.
-func (w *shared) sendText(ctx context.Context, flush <-chan struct{}) {
+func (s *Shared) sendText(ctx context.Context, flush <-chan struct{}) {
 	for {
-		gathered := time.NewTimer(gatherTime)
-		outboxes, writes, more := w.sender.take()
+		gathered := time.NewTimer(GatherTime)
+		outboxes, writes, more := s.Sender.take()
 		if len(writes) == 0 {
 			gathered.Stop()
 			return
 		}
-		w.writeStreams(ctx, outboxes, writes)
-		w.sender.acknowledge(outboxes, writes)
+		s.writeStreams(ctx, outboxes, writes)
+		s.Sender.acknowledge(outboxes, writes)
 		if !more {
 			select {
 			case <-gathered.C:
@@ -164,7 +165,7 @@ func (w *shared) sendText(ctx context.Context, flush <-chan struct{}) {
 }
 
 // take returns the writes of the next call. If there are none, the sender's goroutine must stop.
-func (s *streamSender) take() (outboxes []*outbox, writes []registry.StreamWrite, more bool) {
+func (s *OutputSender) take() (outboxes []*outbox, writes []registry.StreamWrite, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for bytes := 0; len(writes) < min(len(s.ready), registry.MaxStreamWrites) && bytes < maxSentBytes; {
@@ -181,7 +182,7 @@ func (s *streamSender) take() (outboxes []*outbox, writes []registry.StreamWrite
 	return outboxes, writes, len(s.ready) > 0
 }
 
-func (s *streamSender) acknowledge(outboxes []*outbox, writes []registry.StreamWrite) {
+func (s *OutputSender) acknowledge(outboxes []*outbox, writes []registry.StreamWrite) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, o := range outboxes {
@@ -194,20 +195,20 @@ func (s *streamSender) acknowledge(outboxes []*outbox, writes []registry.StreamW
 }
 
 // writeStreams repeats a call until it has a result, or all its leases are lost.
-func (w *shared) writeStreams(writeCtx context.Context, outboxes []*outbox, writes []registry.StreamWrite) {
+func (s *Shared) writeStreams(writeCtx context.Context, outboxes []*outbox, writes []registry.StreamWrite) {
 	for tries := 1; ; tries++ {
-		var runs []*leased
+		var attempts []*Attempt
 		var leased []registry.StreamWrite
 		for i, o := range outboxes {
-			if o.run.lease.Err() == nil {
-				runs, leased = append(runs, o.run), append(leased, writes[i])
+			if o.attempt.Lease.Err() == nil {
+				attempts, leased = append(attempts, o.attempt), append(leased, writes[i])
 			}
 		}
-		if len(runs) == 0 {
+		if len(attempts) == 0 {
 			return
 		}
 		ctx, cancel := context.WithTimeout(writeCtx, sendTimeout)
-		streams, err := asStreams(w.registry)
+		streams, err := AsStreams(s.Registry)
 		var rejected []error
 		if err == nil {
 			rejected, err = streams.WriteStreams(ctx, leased)
@@ -217,15 +218,15 @@ func (w *shared) writeStreams(writeCtx context.Context, outboxes []*outbox, writ
 			continue
 		}
 		if half := len(writes) / 2; half > 0 && rules.RejectedByProxy(err) {
-			w.writeStreams(writeCtx, outboxes[:half], writes[:half])
-			w.writeStreams(writeCtx, outboxes[half:], writes[half:])
+			s.writeStreams(writeCtx, outboxes[:half], writes[:half])
+			s.writeStreams(writeCtx, outboxes[half:], writes[half:])
 			return
 		}
-		for i, run := range runs {
+		for i, a := range attempts {
 			if err == nil {
-				run.warnOfDroppedText(rejected[i])
+				a.warnOfDroppedText(rejected[i])
 			} else {
-				run.warnOfDroppedText(err)
+				a.warnOfDroppedText(err)
 			}
 		}
 		return
@@ -234,18 +235,18 @@ func (w *shared) writeStreams(writeCtx context.Context, outboxes []*outbox, writ
 
 // warnOfDroppedText logs an error once per job kind. A job that is no longer this attempt's is reported
 // when the attempt ends.
-func (r *leased) warnOfDroppedText(err error) {
+func (a *Attempt) warnOfDroppedText(err error) {
 	switch code := registry.CodeOf(err); code {
 	case 0, registry.CodeFenced, registry.CodeTerminal, registry.CodeNotFound:
 	default:
-		if _, warned := r.shared.warned.LoadOrStore([2]string{code.String(), r.Kind()}, true); !warned {
-			r.shared.logger.Warn("dropped the text of an output stream", "job", r.ID(), "kind", r.Kind(), "error", err)
+		if _, warned := a.Shared.warned.LoadOrStore([2]string{code.String(), a.Kind()}, true); !warned {
+			a.Shared.Logger.Warn("dropped the text of an output stream", "job", a.ID(), "kind", a.Kind(), "error", err)
 		}
 	}
 }
 
-// asStreams returns an error if the registry has no streams.
-func asStreams(r registry.Registry) (registry.Streams, error) {
+// AsStreams returns an error if the registry has no streams.
+func AsStreams(r registry.Registry) (registry.Streams, error) {
 	if streams, ok := r.(registry.Streams); ok {
 		return streams, nil
 	}

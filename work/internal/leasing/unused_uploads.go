@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"crypto/sha256"

@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"bytes"
@@ -18,9 +18,9 @@ import (
 // with an unknown outcome, or by a superseded attempt, therefore cannot make it wrong: the next
 // attempt reads such an event like any other.
 
-// journalCache has the journals of recent jobs, and the results that those refer to. Its values stay
+// JournalCache has the journals of recent jobs, and the results that those refer to. Its values stay
 // encoded, because a handler may change what it gets.
-type journalCache struct {
+type JournalCache struct {
 	// items has a *journalPrefix, a *childLog or a registry.JSON, depending on the key. They share one limit.
 	items *lru.Cache[cacheKey, any]
 }
@@ -31,12 +31,16 @@ type cacheKey struct{ journalOf, childrenOf, valueHash string }
 // cacheItemBytes estimates the memory of an empty item, with its key.
 const cacheItemBytes = 512
 
-func newJournalCache(maxBytes int) journalCache {
-	return journalCache{lru.New[cacheKey, any](maxBytes)}
+// NewJournalCache returns an empty cache.
+func NewJournalCache(maxBytes int) JournalCache {
+	return JournalCache{lru.New[cacheKey, any](maxBytes)}
 }
 
-// forget frees the memory of a job that is about to finish.
-func (c journalCache) forget(id string) {
+// Bytes returns the size of what is cached.
+func (c JournalCache) Bytes() int { return c.items.Bytes() }
+
+// Forget frees the memory of a job that is about to finish.
+func (c JournalCache) Forget(id string) {
 	c.items.Take(cacheKey{journalOf: id})
 	c.items.Take(cacheKey{childrenOf: id})
 }
@@ -68,12 +72,12 @@ type journalPrefix struct {
 
 // readPrefix returns all events of the job, and reads only those that the cache lacks. ctx must store
 // the headers of responses in info.
-func (r *leased) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journalPrefix, error) {
-	cache, key := r.shared.journals, cacheKey{journalOf: r.process.ID}
+func (a *Attempt) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journalPrefix, error) {
+	cache, key := a.Shared.Journals, cacheKey{journalOf: a.Process.ID}
 	// Two attempts can overlap, if one has lost its lease. Only the one that takes the prefix appends to it.
 	if item, ok := cache.items.Take(key); ok {
 		cached := item.(*journalPrefix)
-		prefix, valid, err := r.extendPrefix(ctx, info, *cached)
+		prefix, valid, err := a.extendPrefix(ctx, info, *cached)
 		if err != nil {
 			cache.keep(key, *cached)
 			return prefix, err
@@ -83,13 +87,13 @@ func (r *leased) readPrefix(ctx context.Context, info *registry.AnswerInfo) (jou
 			return prefix, nil
 		}
 	}
-	cache.forget(r.process.ID)
+	cache.Forget(a.Process.ID)
 	prefix := journalPrefix{bytes: cacheItemBytes}
-	for event, err := range jobs.Events(ctx, r.shared.registry, r.process.ID, 0) {
+	for event, err := range jobs.Events(ctx, a.Shared.Registry, a.Process.ID, 0) {
 		if err != nil {
 			return prefix, err
 		}
-		prefix.add(&event, r.originOf(info))
+		prefix.add(&event, a.originOf(info))
 	}
 	cache.keep(key, prefix)
 	return prefix, nil
@@ -97,15 +101,15 @@ func (r *leased) readPrefix(ctx context.Context, info *registry.AnswerInfo) (jou
 
 // extendPrefix adds the new events to a cached prefix, if the job's log still begins with it. It reads
 // the last event again, as a second check besides the origin.
-func (r *leased) extendPrefix(ctx context.Context, info *registry.AnswerInfo, prefix journalPrefix) (_ journalPrefix, valid bool, _ error) {
-	if prefix.origin.life != r.process.Life {
+func (a *Attempt) extendPrefix(ctx context.Context, info *registry.AnswerInfo, prefix journalPrefix) (_ journalPrefix, valid bool, _ error) {
+	if prefix.origin.life != a.Process.Life {
 		return prefix, false, nil
 	}
-	for event, err := range jobs.Events(ctx, r.shared.registry, r.process.ID, prefix.last.Sequence-1) {
+	for event, err := range jobs.Events(ctx, a.Shared.Registry, a.Process.ID, prefix.last.Sequence-1) {
 		switch {
 		case err != nil:
 			return prefix, false, err
-		case r.originOf(info) != prefix.origin:
+		case a.originOf(info) != prefix.origin:
 			return prefix, false, nil
 		case valid:
 			prefix.add(&event, prefix.origin)
@@ -118,8 +122,8 @@ func (r *leased) extendPrefix(ctx context.Context, info *registry.AnswerInfo, pr
 	return prefix, valid, nil
 }
 
-func (r *leased) originOf(info *registry.AnswerInfo) logOrigin {
-	return logOrigin{info.ClusterID, info.Word, r.process.Life}
+func (a *Attempt) originOf(info *registry.AnswerInfo) logOrigin {
+	return logOrigin{info.ClusterID, info.Word, a.Process.Life}
 }
 
 func sameEvent(a, b *registry.ProcessEvent) bool {
@@ -144,15 +148,15 @@ func (p *journalPrefix) add(event *registry.ProcessEvent, origin logOrigin) {
 // cacheable reports whether a later attempt can check the prefix.
 func (p *journalPrefix) cacheable() bool { return p.last.Sequence > 0 && !p.mixed && p.origin.known() }
 
-func (c journalCache) keep(key cacheKey, prefix journalPrefix) {
+func (c JournalCache) keep(key cacheKey, prefix journalPrefix) {
 	if prefix.cacheable() {
 		c.items.Put(key, &prefix, prefix.bytes+len(prefix.last.Payload))
 	}
 }
 
-// cachedValue returns a step's result that is in the value store, and calls download unless the cache has
+// CachedValue returns a step's result that is in the value store, and calls download unless the cache has
 // it. It leaves out those that are too large for an event, since a few would displace all journals.
-func (c journalCache) cachedValue(large *registry.LargeValue, download func() (registry.JSON, error)) (registry.JSON, error) {
+func (c JournalCache) CachedValue(large *registry.LargeValue, download func() (registry.JSON, error)) (registry.JSON, error) {
 	key := cacheKey{valueHash: large.SHA256}
 	if item, ok := c.items.Get(key); ok {
 		return item.(registry.JSON), nil

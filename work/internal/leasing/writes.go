@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"context"
@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (r *leased) appendSome(ctx context.Context, writes []journal.Write) (int, error) {
-	batches, ok := r.shared.registry.(registry.Batches)
+// AppendSome is like Append for as many of the writes as fit into one atomic batch, and returns their number.
+func (a *Attempt) AppendSome(ctx context.Context, writes []journal.Write) (int, error) {
+	batches, ok := a.Shared.Registry.(registry.Batches)
 	if !ok {
 		return 0, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Batches")
 	}
@@ -24,36 +25,38 @@ func (r *leased) appendSome(ctx context.Context, writes []journal.Write) (int, e
 	}
 	var appends []int
 	var answers []registry.OperationAnswer
-	err := r.storeWrite(ctx, writes[0], func() (err error) {
+	err := a.storeWrite(ctx, writes[0], func() (err error) {
 		var operations []registry.Operation
-		if operations, appends, err = journal.Batch(r.process.ID, r.granted.Fence(), writes); err != nil {
+		if operations, appends, err = journal.Batch(a.Process.ID, a.Granted.Fence(), writes); err != nil {
 			return err
 		}
-		r.flushText(0)
-		ctx := r.whileLeased(ctx)
-		return journal.Unbatched(r.store(ctx, func(ctx context.Context) (err error) {
-			if err = r.lease.Err(); err == nil {
+		a.FlushText(0)
+		ctx := a.WhileLeased(ctx)
+		return journal.Unbatched(a.Store(ctx, func(ctx context.Context) (err error) {
+			if err = a.Lease.Err(); err == nil {
 				answers, err = batches.Batch(ctx, operations)
 			}
 			return err
 		}))
 	})
 	if rules.RejectedByProxy(err) && len(appends) > 1 {
-		return r.appendSome(ctx, writes[:len(appends)/2])
+		return a.AppendSome(ctx, writes[:len(appends)/2])
 	}
 	if err != nil {
 		return 0, err
 	}
 	for i, at := range appends {
 		event := &answers[at].Append.Event
-		r.journal.stored(writes[i].Entry, event.Sequence, event.OccurredAtMs)
+		a.Journal.stored(writes[i].Entry, event.Sequence, event.OccurredAtMs)
 	}
 	return len(appends), nil
 }
 
-func (r *leased) append(ctx context.Context, entry *journal.Entry) error {
+// Append stores an entry. The effect has already happened, so Append keeps trying for as long as the lease
+// is trusted, even if ctx is done. It expects the journal's lock.
+func (a *Attempt) Append(ctx context.Context, entry *journal.Entry) error {
 	var stored registry.AppendedEvent
-	err := r.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
+	err := a.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
 		var request registry.ProcessEventAppendRequest
 		for request, err = entry.Request(); err == nil && len(request.Payload) > registry.MaxJSONBytes && entry.Shrink(); {
 			request, err = entry.Request()
@@ -61,27 +64,27 @@ func (r *leased) append(ctx context.Context, entry *journal.Entry) error {
 		if err != nil {
 			return err
 		}
-		r.flushText(0)
-		ctx := r.whileLeased(ctx)
+		a.FlushText(0)
+		ctx := a.WhileLeased(ctx)
 		write := func(ctx context.Context) (err error) {
-			stored, err = r.lease.Append(ctx, request)
+			stored, err = a.Lease.Append(ctx, request)
 			return err
 		}
 		if entry.Kind == journal.KindWarning { // it must not wait for room, which the job's end may free
-			return retryWhileTrusted(ctx, r.lease, write)
+			return RetryWhileTrusted(ctx, a.Lease, write)
 		}
-		return r.store(ctx, write)
+		return a.Store(ctx, write)
 	})
 	if err == nil {
-		r.journal.stored(entry, stored.Sequence, stored.OccurredAtMs)
+		a.Journal.stored(entry, stored.Sequence, stored.OccurredAtMs)
 	}
 	return err
 }
 
 // stored adds an entry that this attempt has written.
-func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
+func (j *Journal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	entry.Sequence, entry.AtMs = sequence, atMs
-	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
+	j.Progressed = j.Progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
 	j.observeClock(entry.AtMs)
 	if j.learn(entry.Sequence) {
 		j.add(entry)
@@ -95,35 +98,35 @@ func needsUpload(w journal.Write) bool {
 
 // storeWrite calls store, after moving the value of a write to the value store if it needs that. It
 // expects the journal's lock, and releases it meanwhile.
-func (r *leased) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
-	j, value := &r.journal, w.Entry.Value
-	spawn := j.entries.Start(w.Entry.Path)
+func (a *Attempt) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
+	j, value := &a.Journal, w.Entry.Value
+	spawn := j.Entries.Start(w.Entry.Path)
 	j.writes++
 	defer func() { j.writes-- }()
-	r.unstoredBytes.Add(int64(len(value)))
-	defer r.unstoredBytes.Add(-int64(len(value)))
-	j.unlocked(func() {
-		defer r.reclaimSlot()
+	a.UnstoredBytes.Add(int64(len(value)))
+	defer a.UnstoredBytes.Add(-int64(len(value)))
+	j.Unlocked(func() {
+		defer a.ReclaimSlot()
 		switch {
 		case !needsUpload(w):
 			err = store()
 		case w.Child != nil:
-			err = r.upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { jobs.SetLargeInput(w.Child, large); return store() })
+			err = a.Upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { jobs.SetLargeInput(w.Child, large); return store() })
 		default:
 			if w.Entry.Large != nil {
-				value, err = r.download(registry.ValueLocation{ProcessID: spawn.Child, Entry: registry.EntryResult})
+				value, err = a.Download(registry.ValueLocation{ProcessID: spawn.Child, Entry: registry.EntryResult})
 			}
 			if err == nil {
-				err = r.upload(ctx, value, func(large registry.LargeValue) error { w.Entry.SetLarge(large); return store() })
+				err = a.Upload(ctx, value, func(large registry.LargeValue) error { w.Entry.SetLarge(large); return store() })
 			}
 		}
 	})
 	return err
 }
 
-// retryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
+// RetryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
 // trusted.
-func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
+func RetryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
 	for tries := 1; ; tries++ {
 		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
 		err := write(ctx)

@@ -1,4 +1,4 @@
-package work
+package leasing
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 // it never changes and the child is deleted only with its parent. A failure is, because the child
 // may be continued. Spec 9.9.
 
-// childCache is what an attempt knows of the job's children. The journal's lock guards it.
-type childCache struct {
-	finished map[string]*jobs.FinishedChild
+// ChildCache is what an attempt knows of the job's children. The journal's lock guards it.
+type ChildCache struct {
+	Finished map[string]*jobs.FinishedChild
 	// spawned counts the children, and detached has the IDs of those that are.
 	spawned  int
 	detached map[string]bool
@@ -34,7 +34,7 @@ const (
 	recordsPerRead = 10
 )
 
-func (c *childCache) noteSpawn(spawn *journal.Entry) {
+func (c *ChildCache) noteSpawn(spawn *journal.Entry) {
 	c.spawned++
 	if !spawn.Detached {
 		return
@@ -45,16 +45,16 @@ func (c *childCache) noteSpawn(spawn *journal.Entry) {
 	c.detached[spawn.Child] = true
 }
 
-// lookUpChildren looks up those of the children that are not known to have finished.
-func (r *leased) lookUpChildren(ctx context.Context, ids []string) (err error) {
+// LookUpChildren looks up those of the children that are not known to have finished.
+func (a *Attempt) LookUpChildren(ctx context.Context, ids []string) (err error) {
 	if len(ids) == 0 {
 		return nil
 	}
-	cache := &r.journal.children
+	cache := &a.Journal.Children
 	if cache.log == nil {
-		cache.log = r.shared.journals.childLogOf(r.process.ID, r.journal.origin)
+		cache.log = a.Shared.Journals.childLogOf(a.Process.ID, a.Journal.Origin)
 	}
-	read := cache.log.plan(ids, cache.finished, cache.detached)
+	read := cache.log.plan(ids, cache.Finished, cache.detached)
 	if len(read.unknown) == 0 {
 		return nil
 	}
@@ -62,26 +62,26 @@ func (r *leased) lookUpChildren(ctx context.Context, ids []string) (err error) {
 	list := len(read.unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
 	maxGets := max(maxSingleReads, cache.spawned/recordsPerRead)
 	var found foundChildren
-	ctx = r.whileLeased(ctx)
-	r.journal.unlocked(func() {
-		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
-			found, err = r.fetchChildren(ctx, read, list, maxGets)
+	ctx = a.WhileLeased(ctx)
+	a.Journal.Unlocked(func() {
+		err = RetryWhileTrusted(ctx, a.Lease, func(ctx context.Context) (err error) {
+			found, err = a.fetchChildren(ctx, read, list, maxGets)
 			return err
 		})
 	})
 	// The cancel request may not have reached this worker yet. The handler must learn of it first, or
 	// it would take the end of its children for their failure, and skip its cleanup.
 	stopped := func(child *jobs.FinishedChild) bool { return child.ByParent }
-	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found.finished)), stopped) && !r.owner.stopRequested() {
-		err = r.readJournal(ctx, r.journal.reads+1)
+	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found.finished)), stopped) && !a.Owner.StopRequested() {
+		err = a.ReadJournal(ctx, a.Journal.Reads+1)
 	}
 	if err != nil {
 		return err
 	}
 	cache.gets, cache.listed = cache.gets+len(read.unknown), cache.listed || list
-	maps.Copy(cache.finished, found.finished)
+	maps.Copy(cache.Finished, found.finished)
 	cache.log.add(found.finished, cache.detached, found.untilMs)
-	r.shared.journals.keepChildLog(r.process.ID, cache.log)
+	a.Shared.Journals.keepChildLog(a.Process.ID, cache.log)
 	return nil
 }
 
@@ -94,22 +94,22 @@ type foundChildren struct {
 // fetchChildren returns those of the children that have finished, and others if it has listed them.
 // With list, it begins with those that have finished since the last list. It reads at most maxGets
 // children singly.
-func (r *leased) fetchChildren(ctx context.Context, read childRead, list bool, maxGets int) (found foundChildren, err error) {
+func (a *Attempt) fetchChildren(ctx context.Context, read childRead, list bool, maxGets int) (found foundChildren, err error) {
 	if list && read.sinceMs == 0 {
-		return r.listChildren(ctx, read.unknown, 0)
+		return a.listChildren(ctx, read.unknown, 0)
 	}
 	found.finished = make(map[string]*jobs.FinishedChild)
 	if list {
-		if found, err = r.listChildren(ctx, read.unknown, read.sinceMs); err != nil {
+		if found, err = a.listChildren(ctx, read.unknown, read.sinceMs); err != nil {
 			return found, err
 		}
 	}
 	missing := slices.DeleteFunc(slices.Clone(read.unlisted), func(id string) bool { return found.finished[id] != nil })
 	if len(missing) > maxGets {
-		return r.listChildren(ctx, read.unknown, 0)
+		return a.listChildren(ctx, read.unknown, 0)
 	}
 	for _, id := range missing {
-		child, err := jobs.ReadChild(ctx, r.shared.registry, &r.process, id)
+		child, err := jobs.ReadChild(ctx, a.Shared.Registry, &a.Process, id)
 		if err != nil {
 			return found, err
 		}
@@ -122,7 +122,7 @@ func (r *leased) fetchChildren(ctx context.Context, read childRead, list bool, m
 
 // listChildren returns the children that have finished since a time. With 0 it reads all children, and
 // so also finds out which of ids were deleted or must not be awaited.
-func (r *leased) listChildren(ctx context.Context, ids []string, sinceMs uint64) (foundChildren, error) {
+func (a *Attempt) listChildren(ctx context.Context, ids []string, sinceMs uint64) (foundChildren, error) {
 	found := foundChildren{finished: make(map[string]*jobs.FinishedChild)}
 	wanted, deleted := make(map[string]bool, len(ids)), jobs.DeletedChild()
 	for _, id := range ids {
@@ -131,11 +131,11 @@ func (r *leased) listChildren(ctx context.Context, ids []string, sinceMs uint64)
 			found.finished[id] = deleted // unless the list has it
 		}
 	}
-	filter := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID, EndedSinceMs: sinceMs}
+	filter := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: a.Process.ID, EndedSinceMs: sinceMs}
 	pages := func(ctx context.Context, request registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		var info registry.AnswerInfo
 		request.Size = registry.MaxPageSize
-		page, err := r.shared.registry.ListProcesses(registry.WithAnswerInfo(ctx, &info), filter, request)
+		page, err := a.Shared.Registry.ListProcesses(registry.WithAnswerInfo(ctx, &info), filter, request)
 		if request.Token == "" { // a child of the first page may finish before the next is read
 			found.untilMs = info.ClockMs
 		}
@@ -146,7 +146,7 @@ func (r *leased) listChildren(ctx context.Context, ids []string, sinceMs uint64)
 			return found, err
 		}
 		// The list also has the jobs that were merely submitted with CausedBy.
-		child, err := jobs.CheckChild(ctx, r.shared.registry, &r.process, &record)
+		child, err := jobs.CheckChild(ctx, a.Shared.Registry, &a.Process, &record)
 		if err != nil && wanted[record.ID] {
 			return found, err
 		}
@@ -156,7 +156,7 @@ func (r *leased) listChildren(ctx context.Context, ids []string, sinceMs uint64)
 	return found, nil
 }
 
-// forgetFailures makes the failed children be read again.
-func (c *childCache) forgetFailures() {
-	maps.DeleteFunc(c.finished, func(_ string, child *jobs.FinishedChild) bool { return child.Failed() })
+// ForgetFailures makes the failed children be read again.
+func (c *ChildCache) ForgetFailures() {
+	maps.DeleteFunc(c.Finished, func(_ string, child *jobs.FinishedChild) bool { return child.Failed() })
 }

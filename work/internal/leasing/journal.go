@@ -1,0 +1,211 @@
+package leasing
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Journal is an attempt's copy of the job's journal. It reads and writes the events; the rules
+// are in package journal.
+type Journal struct {
+	// The lock guards this struct and every step and call of the attempt. A call holds it except
+	// during I/O, sleeps and step functions, so the methods below expect it to be held.
+	journalLock
+
+	// Entries is nil until the first call, because most jobs have no steps.
+	Entries *journal.Journal
+	// bytes is the size of their values.
+	bytes int
+	// Origin is that of the first read, or nil if later attempts cannot use what this one learns.
+	Origin *logOrigin
+	// All events up to the sequence Read are known, and those up to Inherited come from earlier
+	// attempts. ahead has this attempt's own events beyond Read.
+	Read, Inherited uint64
+	ahead           map[uint64]bool
+	// Reads counts the reads that have started, and LastRead is the number of the latest that
+	// succeeded.
+	Reads, LastRead uint64
+	ReadAt          time.Time
+	writes          int
+	// reading admits one reader at a time. Unlike a mutex, a channel lets the fake clock of testing/synctest advance.
+	reading  chan struct{}
+	Children ChildCache
+
+	// ClockMs is the latest known time on the cluster's clock, learned at clockAt.
+	ClockMs uint64
+	clockAt time.Time
+	// Progressed is set once the attempt has recorded an entry or passed a wait that has none.
+	Progressed bool
+	// Reshaped lists the steps of an earlier generation that have fields which the handler lacks.
+	Reshaped []string
+	// warnings counts those of each code.
+	warnings map[string]int
+}
+
+// Unlocked runs f without the lock.
+func (j *Journal) Unlocked(f func()) {
+	defer j.Lock() // first, because Unlock may call a hook that panics
+	j.Unlock()
+	f()
+}
+
+// Exclusively runs f while it holds a semaphore.
+func (j *Journal) Exclusively(semaphore chan struct{}, f func() error) error {
+	j.Unlocked(func() { semaphore <- struct{}{} })
+	defer func() { <-semaphore }()
+	return f()
+}
+
+// observeClock takes note of a time that the cluster's clock has reached.
+func (j *Journal) observeClock(ms uint64) {
+	if j.clockAt.IsZero() || ms > j.NowMs() {
+		j.ClockMs, j.clockAt = ms, time.Now()
+	}
+}
+
+// NowMs estimates the cluster's clock from below, so that replaying a timer needs no call.
+func (j *Journal) NowMs() uint64 { return j.ClockMs + uint64(time.Since(j.clockAt).Milliseconds()) }
+
+// Until returns the time that is left before the cluster's clock reaches ms.
+func (j *Journal) Until(ms uint64) time.Duration {
+	return time.Duration(min(ms-min(ms, j.NowMs()), registry.MaxDelayMs)) * time.Millisecond
+}
+
+// Stale reports that others have appended events, such as a cancel request, between our own.
+func (j *Journal) Stale() bool { return len(j.ahead) > 0 && j.writes == 0 }
+
+// ReadJournal reads the new events, unless a read with at least this number has succeeded.
+// Concurrent callers thus share one read.
+func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
+	j := &a.Journal
+	if j.Entries == nil {
+		j.Entries, j.ahead = journal.New(), make(map[uint64]bool)
+		j.reading = make(chan struct{}, 1)
+		j.Children.Finished = make(map[string]*jobs.FinishedChild)
+		j.observeClock(a.Granted.ClaimedAtMs)
+		// The claim stands in for the first read, unless a watch would know more by now.
+		if a.EmptyLog && a.Shared.Clock()-a.Began < WatchDelay && len(journal.MissingEventTypes(&a.Process)) == 0 {
+			j.Reads, j.LastRead, j.ReadAt = 1, 1, time.Now()
+			a.Owner.JournalLoaded()
+		}
+	}
+	if j.LastRead >= number {
+		return nil
+	}
+	return j.Exclusively(j.reading, func() (err error) {
+		if j.LastRead >= number {
+			return nil
+		}
+		j.Reads++
+		first, after := j.LastRead == 0, j.Read
+		var prefix journalPrefix
+		var events []registry.ProcessEvent
+		var info registry.AnswerInfo
+		// The handler's own call options, such as stale reads, must not apply here.
+		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info, LargeValues: true})
+		j.Unlocked(func() {
+			if !first {
+				events, err = jobs.ReadEvents(ctx, a.Shared.Registry, a.Process.ID, after)
+				return
+			}
+			// The job may come from an older version, or from another client.
+			if err = jobs.DeclareEventTypes(ctx, a.Shared.Registry, &a.Process); err == nil {
+				prefix, err = a.readPrefix(ctx, &info)
+			}
+		})
+		if err != nil {
+			return err
+		}
+		j.observeClock(info.ClockMs)
+		a.addEvents(events)
+		j.LastRead, j.ReadAt = j.Reads, time.Now()
+		if first {
+			a.inherit(&prefix)
+		}
+		return nil
+	})
+}
+
+// inherit begins the journal with the events of earlier attempts.
+func (a *Attempt) inherit(prefix *journalPrefix) {
+	j := &a.Journal
+	if prefix.cacheable() {
+		j.Origin = new(prefix.origin)
+	}
+	for i := range prefix.cancelRequests {
+		a.Owner.NoteCancelRequest(&prefix.cancelRequests[i])
+	}
+	for _, entry := range prefix.entries {
+		if entry.Kind == journal.KindSignal { // Add numbers it, and other attempts share it
+			entry = new(*entry)
+		}
+		if !j.knows(entry.Sequence) {
+			j.add(entry)
+		}
+	}
+	for j.Read < prefix.last.Sequence {
+		j.learn(j.Read + 1)
+	}
+	j.Inherited = j.Read
+	a.Owner.JournalChanged()
+	a.Owner.JournalLoaded()
+}
+
+func (j *Journal) add(entry *journal.Entry) {
+	j.Entries.Add(entry)
+	j.bytes += len(entry.Value)
+	if entry.Kind == journal.KindSpawn {
+		j.Children.noteSpawn(entry)
+	}
+}
+
+func (a *Attempt) addEvents(events []registry.ProcessEvent) {
+	j := &a.Journal
+	for i := range events {
+		event := &events[i]
+		if !j.learn(event.Sequence) {
+			continue
+		}
+		if event.EventType == registry.EventCancelRequested {
+			// A suspended job is woken only by events after the last one that it has read.
+			a.Owner.NoteCancelRequest(event)
+		}
+		if entry := journal.Parse(event); entry != nil {
+			j.add(entry)
+			a.Owner.JournalChanged()
+		}
+	}
+}
+
+func (j *Journal) knows(sequence uint64) bool { return sequence <= j.Read || j.ahead[sequence] }
+
+// learn marks a sequence as known, and reports whether it was new.
+func (j *Journal) learn(sequence uint64) bool {
+	if j.knows(sequence) {
+		return false
+	}
+	for j.ahead[sequence] = true; j.ahead[j.Read+1]; j.Read++ {
+		delete(j.ahead, j.Read+1)
+	}
+	return true
+}
+
+// NoteOwnEvent keeps an event that is not an entry from making the journal look stale.
+func (j *Journal) NoteOwnEvent(sequence uint64) {
+	j.Lock()
+	defer j.Unlock()
+	if j.LastRead > 0 {
+		j.learn(sequence)
+	}
+}
+
+// KeptEvents is how many events the job took over from its previous generation.
+func (a *Attempt) KeptEvents() uint64 { return journal.LastContinue(&a.Process).KeptEvents }
+
+// WatchDelay is how long an attempt runs before its events are watched. Shorter attempts check for
+// cancellation only once, when they start.
+const WatchDelay = 100 * time.Millisecond
