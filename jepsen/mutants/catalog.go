@@ -274,7 +274,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_dropped", Breaks: "a worker gives up a result that does not fit",
-			Edits: []variant.Edit{{File: "work/internal/leasing/state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
+			Edits: []variant.Edit{{File: "work/internal/leasing/writes.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
 			Run:   Run{"jobs", "fill", 15 * time.Second, []check.Sentence{check.ResultsWait}},
 		},
 		{

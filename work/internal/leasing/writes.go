@@ -3,8 +3,8 @@ package leasing
 import (
 	"context"
 	"slices"
+	"time"
 
-	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
@@ -124,19 +124,36 @@ func (a *Attempt) storeWrite(ctx context.Context, w journal.Write, store func() 
 	return err
 }
 
-// RetryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
-// trusted.
-func RetryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
+// fullWarningInterval is how often a worker logs that its jobs are waiting for memory.
+const fullWarningInterval = time.Minute
+
+// Store makes an idempotent write to the job. If the state is full, it yields and returns ErrWaiting, or
+// waits for room if another attempt would repeat work.
+func (a *Attempt) Store(ctx context.Context, write func(context.Context) error) error {
+	return a.AwaitQuota(ctx, a.Owner.VacateSlot, func() error { return RetryWhileTrusted(ctx, a.Lease, write) })
+}
+
+// AwaitQuota repeats a write while the cluster's state is full, until the attempt has yielded.
+func (a *Attempt) AwaitQuota(ctx context.Context, yields func(blockedAt time.Time) bool, write func() error) error {
+	began := time.Now()
 	for tries := 1; ; tries++ {
-		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
-		err := write(ctx)
-		cancel()
-		if !retry.Transient(err) || retry.StateFull(err) {
+		err := write()
+		if !retry.StateFull(err) || a.Owner.StopsWaiting() {
 			return err
 		}
-		wait := retry.Delay(registry.AsError(err), tries)
-		if lease.TrustLeft() <= wait || !retry.Sleep(writeCtx, wait) {
+		a.Shared.warnFull(a, err)
+		if yields(began) {
+			return ErrWaiting
+		}
+		if !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
 			return err
 		}
+	}
+}
+
+func (s *Shared) warnFull(a *Attempt, err error) {
+	now := time.Now()
+	if last := s.warnedFull.Load(); (last == nil || now.Sub(*last) >= fullWarningInterval) && s.warnedFull.CompareAndSwap(last, &now) {
+		s.Logger.Warn("cluster state is full; jobs are waiting for room", "job", a.Process.ID, "error", err)
 	}
 }
