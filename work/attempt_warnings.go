@@ -15,7 +15,7 @@ import (
 
 // This file has the warnings with which an attempt ends.
 
-// cleanupEnd is how the last pass has ended, in case the job is canceled.
+// cleanupEnd is how the handler has ended, in case the job is canceled.
 type cleanupEnd struct {
 	// retries means that the cleanup needs another attempt.
 	retries bool

@@ -120,7 +120,7 @@ func (c *baseCall) observeStep(ctx context.Context, name string, run func() (*jo
 }
 
 // begin calls the Step hooks, and adds their values to the function's context. The step already counts
-// as running then, because the journal's lock must be free, and other calls may end the pass meanwhile.
+// as running then, because the journal's lock must be free, and other calls may end the attempt meanwhile.
 func (s *observedStep) begin(ctx context.Context, a *attempt) context.Context {
 	var values context.Context
 	values, s.ends = a.beginHooks(s.ctx, &s.name)

@@ -46,8 +46,6 @@ func (s *stepFunction) checkKeyIsCurrent() {
 		h.attempt.Warn(rules.WarningStaleKey, message)
 		return
 	}
-	for running := range h.running {
-		running.stopped = true // its result may be the response to another step's request
-	}
-	h.halt(Fail(FailureInvalidStep, errors.New(message)))
+	// The result of a running step may be the response to another step's request.
+	h.failSteps(Fail(FailureInvalidStep, errors.New(message)))
 }

@@ -11,22 +11,24 @@ import (
 // ErrContinueAsNew matches the error of [ContinueAsNew], which middleware should not count as a failure.
 var ErrContinueAsNew = errors.New("job continues as new")
 
-// ContinueAsNew returns an error that the handler must return. The job then starts over with the given
-// input and an empty journal, which keeps a job that never ends cheap: see [ShouldContinueAsNew].
+// ContinueAsNew starts the job over with the given input and an empty journal, which keeps a job that
+// never ends cheap: see [ShouldContinueAsNew]. Return its error. In a workflow, a call that succeeds does
+// not return, and the calls in deferred functions do nothing. The other branches are canceled, and can
+// clean up first.
 //
-// It keeps its ID, options, keys, budget, streams and unread signals, and callers keep waiting for its
+// The job keeps its ID, options, keys, budget, streams and unread signals, and callers keep waiting for its
 // result. Its steps get new idempotency keys, and it takes the [HandlerVersion] of its next attempt. A
 // job that has been canceled does not continue. Its open questions are withdrawn.
 //
-// The error may be wrapped, if Unwrap leads to it. If it is joined with another error, the attempt fails with
-// that one, unless it is the [context.Canceled] of a branch that the handler has stopped.
+// The call must not be inside a step, [Go] or an item of [Map], and the attached children must have
+// finished. Otherwise the job fails with [FailureInvalidStep]. It needs a cluster with storage format 4.
 //
-// The job fails with [FailureInvalidStep] if the handler returns a result instead, if the call is inside
-// a step or an item of [Map], if another goroutine is still in a step or wait, if an attached child is
-// unfinished, or if [WaitFor] has taken a signal. It needs a cluster with storage format 4.
+// # In a plain job
 //
-// In a workflow, a call that succeeds does not return, and the calls in deferred functions do nothing. It must
-// not be inside [Go]. The other branches are canceled, and can clean up first.
+// The job continues when the handler returns the error, which may be wrapped if Unwrap leads to it. If it is
+// joined with another error, the attempt fails with that one, unless it is the [context.Canceled] of a
+// branch that the handler has stopped. The job also fails with FailureInvalidStep if the handler returns a
+// result instead, if another goroutine is still in a step or wait, or if [WaitFor] has taken a signal.
 func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 	if err := present(ctx, "run", run); err != nil {
 		return err
@@ -41,8 +43,8 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 
 // ShouldContinueAsNew reports whether the job's journal has 1,000 finished steps and waits, or 2 MiB of
 // their values. It is a step with the given name, so that a replay gets the same answer, and its errors
-// are those of [Do]. It is safe to add to a plain handler whose jobs are running, but a workflow needs a
-// new version for that.
+// are those of [Do]. Adding the call to a workflow takes a new version. It is safe to add to a plain
+// handler whose jobs are running.
 func ShouldContinueAsNew(ctx context.Context, run *Run, name string) (bool, error) {
 	if err := present(ctx, "run", run); err != nil {
 		return false, err

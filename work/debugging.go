@@ -38,10 +38,8 @@ const logStream = "log"
 // "log". Call it inside a step, with that step's context, and the console shows the lines with the step. Unlike
 // a [Stream], it never fails the job.
 //
-// It is silent while [Run.Replaying]: it holds a line until the handler reaches its next recorded call. If the
-// handler starts something new, fails or returns instead, the worker's logger gets the line after all.
-//
-// In a workflow, it holds no lines, and drops those of code that is being replayed.
+// It is silent while [Run.Replaying]. A workflow drops those lines. A plain job holds them until the handler reaches
+// its next recorded call, and logs them after all if the handler starts something new, fails or returns instead.
 func Logger(ctx context.Context, run *Run) *slog.Logger {
 	if present(ctx, "run", run) != nil {
 		return slog.Default()

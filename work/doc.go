@@ -34,15 +34,14 @@
 //
 // [Do] runs a function as a step and checkpoints its outcome in the job's journal. When the handler
 // is replayed, the step returns the recorded outcome instead of running again. [Timer], [OnSignal]
-// and [Question] suspend the job without holding a worker. A replay gets outcomes in the order of
-// the first run, also in goroutines and in [Map]. Declare a [HandlerVersion], which stops a replay that
-// takes another path, and lets code change while jobs are in flight.
+// and [Question] suspend the job without holding a worker.
 //
-// # Workflows
+// Register a handler that waits or branches with [HandleWorkflow]. A workflow must be deterministic
+// between its calls. In return, its branches ([Go]), timeouts ([WithTimeout]) and cancellation replay
+// exactly, whatever the timing. A [HandlerVersion] lets its code change while jobs are in flight.
 //
-// Register a handler that waits or branches with [HandleWorkflow]. It makes the same calls, and must be
-// deterministic between them. In return, its branches ([Go]), timeouts ([WithTimeout]) and cancellation
-// replay exactly, whatever the timing.
+// A plain job, whose handler is registered with [Handle], can make the same calls from goroutines. Its
+// replay gets outcomes in the order of the first run, and a version stops one that takes another path.
 //
 // # Child jobs
 //

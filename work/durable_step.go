@@ -11,30 +11,34 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Do runs fn as a durable step. It records the outcome in the job's journal, and every replay of the
-// handler gets that outcome without running fn again.
+// Do runs fn as a durable step of a workflow. It records the outcome in the job's journal, and every
+// replay gets that outcome without running fn again.
 //
 // A name is used once in its scope: a second use fails the job with [FailureInvalidStep]. In a loop,
-// add the item's ID to the name, or use [Scope]. A step is the scope of the calls that fn makes with
-// the context it receives. Do is safe to call from several goroutines.
+// add the item's ID to the name, or use [Scope]. fn makes no durable calls of its own. To run steps in
+// parallel, use [Go] or [Map].
 //
 // The value is stored as JSON, and Do returns what decodes from that, on the first run too. Unexported
 // fields are lost, and a number in an interface value is a [json.Number]. Any other change, such as
-// from invalid UTF-8, fails a strict job with [FailureOutput], and is a warning in others. A value over
+// from invalid UTF-8, fails the job with [FailureOutput]. A value over
 // [registry.MaxJSONBytes] goes to the cluster's value store, up to [registry.MaxValueBytes].
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
 // using up the job's attempts. fn can return [Fail], [Code], [Retry] and [Snooze]. A final failure
-// is recorded, and Do returns a [*StepError]. It also does so if ctx is done before or while fn runs;
-// clean-up steps need [context.WithoutCancel]. Any other error, such as [ErrWaiting] or a lost lease,
-// ends the attempt: no further step starts, whatever the handler returns.
+// is recorded, and Do returns a [*StepError]. If ctx is done before or while fn runs, the error
+// matches that of ctx; clean-up steps need [context.WithoutCancel]. If the attempt ends first, as by a
+// suspension or a lost lease, Do does not return.
 //
 // Steps run at least once. If the worker dies before the outcome is recorded, fn runs again, even
 // with StepAttempts(1), and a step that timed out or was interrupted may have taken effect. Pass
 // [IdempotencyKey] to other services, or use [StepOnce].
 //
-// In a workflow, fn makes no durable calls, and steps run in parallel through [Go] or [Map] instead of goroutines.
-// If ctx is done, the error matches that of ctx, and is no StepError. If the attempt ends, Do does not return.
+// # In a plain job
+//
+// Do is safe to call from several goroutines, and a step is the scope of the calls that fn makes with the
+// context it receives. The error for a context that is done is a StepError. Any other error, such as
+// [ErrWaiting] or a lost lease, ends the attempt: no further step starts, whatever the handler returns.
+// Without a [HandlerVersion], a value that changes is only a warning.
 func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.Context) (T, error), opts ...StepOption) (T, error) {
 	if err := present(ctx, "run", run); err != nil {
 		return *new(T), err
@@ -83,7 +87,7 @@ func StepTimeout(d time.Duration) StepOption { return func(o *stepOptions) { o.t
 // every replay, so it does not wrap the function's error: tell failures apart by [Code] or [Fail].
 //
 // If the handler returns it, wrapped or not, the job fails at once, and `holdfast job continue`
-// runs the step again. The exception is an interruption that the handler has not acted on, which
+// runs the step again. In a plain job, an interruption that the handler has not acted on
 // fails only the attempt.
 type StepError struct {
 	// Step is the path of the step, such as "order/charge".

@@ -118,7 +118,9 @@ func (c *call) awaitPermit(ctx context.Context, m *leasing.Meter, status registr
 	if status.InPlaceMs > 0 {
 		w.UntilMs = j.NowMs() + status.InPlaceMs
 	}
-	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.NowMs() >= w.UntilMs || c.run.handsBack(m) }
+	w.ready = func() bool {
+		return hasHappened(w.wake) || w.UntilMs > 0 && j.NowMs() >= w.UntilMs || c.run.handsBack(m)
+	}
 	return c.block(ctx, w)
 }
 

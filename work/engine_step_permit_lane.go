@@ -36,7 +36,7 @@ func (c *call) enterLane(ctx context.Context, m *leasing.Meter) (leave func(), e
 	turn := make(chan struct{})
 	lane.queue = append(lane.queue, turn)
 	lane.admit()
-	admitted := func() bool { return hasFired(turn) }
+	admitted := func() bool { return hasHappened(turn) }
 	leave = func() {
 		if admitted() {
 			lane.asking--
@@ -59,14 +59,5 @@ func (l *permitLane) admit() {
 	for ; l.asking < maxAsking && len(l.queue) > 0; l.queue = l.queue[1:] {
 		close(l.queue[0])
 		l.asking++
-	}
-}
-
-func hasFired(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }

@@ -81,8 +81,7 @@ func (r *plainRun) afterFirstRead() {
 	r.trace.Strict = rules.Strict(&r.Process)
 }
 
-// record stores an entry. The effect has already happened, so it keeps trying for as long as the
-// lease is trusted, even if ctx is done.
+// record stores an entry together with the trace.
 func (r *plainRun) record(ctx context.Context, entry *journal.Entry) error {
 	return r.withTrace(ctx, entry, func() error { return r.Append(ctx, entry) })
 }

@@ -31,12 +31,13 @@ var ErrQuestionClosed = jobs.ErrQuestionClosed
 // [ErrNoAnswer]. If an answer does not decode into T, send is called again with a new number, and the
 // deadline stays.
 //
-// In a strict job, null does not decode into a bool or a number, and nor does an answer that omits a field,
-// unless that is a pointer or has omitempty or omitzero. Any other job gets the zero value, and a warning.
+// Null does not decode into a bool or a number, and nor does an answer that omits a field, unless that is a
+// pointer or has omitempty or omitzero. A plain job that is not strict gets the zero value, and a warning.
 //
 // The question is also listed by [Questions] and in the console. [QuestionWith] gives it a title and a payload.
 //
 // In a workflow, the call does not wait for send, and the question is closed when ctx is done.
+// In a plain job, it returns after send.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
 	return question[T](ctx, run, name, within, Prompt{Send: send}, answerCheck{typ: reflect.TypeFor[T](), lenient: true})
 }

@@ -51,12 +51,12 @@ func (r *Run) Attempt() uint64 { return r.attempt.Number }
 // handler must not.
 func (r *Run) Lease() *client.Lease { return r.attempt.Lease }
 
-// Progress stores value, as JSON, as the job's progress, for [Status] and [Watch] to read. Each
-// call is a replicated write and counts against [registry.MaxEventsPerProcess]. If the value can
-// never be stored, the error is non-retryable, and a handler that returns it fails the job with
-// [FailureOutput]. If the cluster's state is full, Progress waits until there is room.
+// Progress stores value, as JSON, as the job's progress, for [Status] and [Watch] to read. In a workflow's
+// own code it returns at once, and the job's next write stores the latest value.
 //
-// Outside the steps of a workflow, it returns at once, and the job's next write stores the latest value.
+// In a step or a plain handler, each call is a replicated write, counts against
+// [registry.MaxEventsPerProcess], and waits while the cluster's state is full. If the value can never be
+// stored, the error is non-retryable, and a handler that returns it fails the job with [FailureOutput].
 func (r *Run) Progress(value any) error {
 	payload, err := journal.Marshal(value)
 	if err != nil {
@@ -82,20 +82,20 @@ func (r *Run) AbandonRequested() (reason string, requested bool) {
 	return reasonOf(r.attempt.stopRequests().Abandon)
 }
 
-// Replaying reports whether the handler is repeating code that an earlier run has passed: that run
-// recorded a call which this one has yet to reach, and this one has neither started anything new nor
-// received a cancellation. It is false for the context of a step's function, which never runs as a replay.
+// Replaying reports whether the handler is repeating code that an earlier run has passed. It is false
+// in a step's function, which never runs as a replay. Use it to skip a metric, and never to choose a call.
 //
-// Use it to skip a metric, and never to choose a call. It is also true where a deploy has removed a
-// recorded call, so log with [Logger], which notices that.
+// In a plain job, it means that the earlier run recorded a call which this one has yet to reach, and this
+// one has neither started anything new nor received a cancellation. That is also true where a deploy has
+// removed a recorded call, so log with [Logger], which notices that.
 func (r *Run) Replaying(ctx context.Context) bool {
 	return r != nil && r.attempt.engine.replaying(ctx)
 }
 
-// ErrWaiting is returned by waits, and by steps in a long backoff, when the job is suspended.
+// ErrWaiting means that the job is suspended. In a workflow, only middleware sees it: see [HandleWorkflow].
+//
+// In a plain job, it is returned by waits, and by steps in a long backoff.
 // Any call can return it while the cluster's state is full or its value store is unavailable.
 // Return it from the handler. The job then holds no worker and has not failed. When it can proceed,
 // the handler is replayed from the top, perhaps on another worker, and gets the recorded outcomes.
-//
-// The calls of a workflow never return it: see [HandleWorkflow].
 var ErrWaiting = leasing.ErrWaiting

@@ -47,7 +47,7 @@ func TestEngine_DoesNotGrow(t *testing.T) {
 // The listing of package work tells its API from its machinery.
 func TestWork_MachineryExportsNothing(t *testing.T) {
 	exported := regexp.MustCompile(`(?m)^(func|type|var|const) [A-Z]\w*|^func \(\w+ \*?[A-Z][^)]*\) [A-Z]\w*`)
-	for _, path := range sourceFiles(t, "work/engine_*.go", "work/worker_*.go") {
+	for _, path := range sourceFiles(t, "work/attempt_*.go", "work/call_*.go", "work/engine*.go", "work/worker_*.go", "work/workflow_*.go") {
 		for _, declaration := range exported.FindAllString(readSource(t, path), -1) {
 			t.Errorf("%s has %q: move it to a file without the prefix", path, declaration)
 		}
