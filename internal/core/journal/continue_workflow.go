@@ -226,7 +226,8 @@ func (p workflowPlan) survivedItsWrite(event plannedEvent, next plannedInput) bo
 	if !reusable(event.Entry) || !event.Entry.followsGap(p.previous) {
 		return false
 	}
-	return p.events[next.write].Sequence > p.previous.KeptEvents || next.is(KindContinued)
+	precedesContinue := next.is(KindContinued) && next.outcome.Sequence > event.Sequence
+	return precedesContinue || p.events[next.write].Sequence > p.previous.KeptEvents
 }
 
 // countIntact counts the kept events before the first one that this or an earlier cut has moved.
@@ -235,8 +236,9 @@ func (p workflowPlan) countIntact() (count uint64) {
 		if event.discarded {
 			continue
 		}
-		// A signal has no place among the turns, and continue-as-new carries signals too.
-		if (event.afterCut || event.Entry.followsGap(p.previous)) && event.Entry.Kind != KindSignal {
+		// Signals and the application's own events have no place among the turns.
+		hasTurn := event.Entry.Kind != KindSignal && event.Entry.Kind != ""
+		if hasTurn && (event.afterCut || event.Entry.followsGap(p.previous)) {
 			break
 		}
 		count++

@@ -123,6 +123,15 @@ func TestContinueWorkflow_FromInheritedSpawn(t *testing.T) {
 	}
 }
 
+func TestContinueWorkflow_SpawnAfterARepairHasNotMoved(t *testing.T) {
+	job := endedWorkflow("")
+	job.PastLives = []registry.PastLife{{KeptEvents: 5}}
+	entries := workflowEntries("continued work.continue/1; spawn report; turns work.continue/1; result pay; turns pay")
+	if kept := keptSequences(planOf(t, job, registry.Continuation{From: "report"}, entries...)); len(kept) > 0 {
+		t.Errorf("kept %v", kept)
+	}
+}
+
 func TestContinueWorkflow_RecordsWhereEntriesHaveMoved(t *testing.T) {
 	entries := workflowEntries("signal s; result a; turns a; failure b; turns b; spawn report; turns")
 	for name, c := range map[string]struct {
