@@ -65,6 +65,27 @@ func TestStepTitle_IsStoredWithArgumentsAndSomeTracebacks(t *testing.T) {
 	})
 }
 
+func TestTraceback_OfAnInnerStepHidesTheWorkersFrames(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
+			return work.Do(ctx, s.run, "inner", lookUpOrder, work.StepAttempts(1))
+		})
+	}, func(s *scenario) {
+		s.fails(work.FailureHandler, "no such order")
+		text := s.lines(journal.KindFailure)[0].Traceback
+		if strings.Count(text, "debugging_test.go:") != 3 || strings.Contains(text, "/work.") || strings.Contains(text, "/work/internal/") {
+			t.Errorf("the traceback is\n%s", text)
+		}
+	})
+}
+
+func TestRun_ZeroValueServesAHandlersUnitTest(t *testing.T) {
+	var run work.Run
+	if _, canceled := run.CancelRequested(); canceled || run.ID() != "" || run.Attempt() != 0 {
+		t.Errorf("job %q, attempt %d, canceled: %v", run.ID(), run.Attempt(), canceled)
+	}
+}
+
 func TestTraceback_OfAHandlerIsANote(t *testing.T) {
 	play(t, func(_ context.Context, s script) (any, error) {
 		return nil, fmt.Errorf("attempt %d: %w", s.runs.Load(), stackError{errors.New("declined")})

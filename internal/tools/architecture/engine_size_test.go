@@ -20,7 +20,7 @@ var engines = []struct {
 	patterns []string
 	lines    int
 }{
-	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 8295},
+	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 5743},
 	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 5535},
 	{"TypeScript", []string{"sdk/typescript/src/engine"}, 4436},
 }

@@ -87,7 +87,12 @@ func (s *source) typeOf(e ast.Expr) types.Type {
 // stateMachine is package fsm without its tests.
 func stateMachine(t *testing.T) *source {
 	t.Helper()
-	packages := listPackages(t, "-export", "-deps", "./fsm")
+	return loadPackage(t, "fsm")
+}
+
+func loadPackage(t *testing.T, dir string) *source {
+	t.Helper()
+	packages := listPackages(t, "-export", "-deps", "./"+dir)
 	exports := func(path string) (io.ReadCloser, error) {
 		p, ok := packages[path]
 		if !ok || p.Export == "" {
@@ -95,9 +100,9 @@ func stateMachine(t *testing.T) *source {
 		}
 		return os.Open(p.Export)
 	}
-	names, err := filepath.Glob(filepath.Join(root, "fsm", "*.go"))
+	names, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 	if err != nil || len(names) == 0 {
-		t.Fatalf("no files of package fsm: %v", err)
+		t.Fatalf("no files of package %s: %v", dir, err)
 	}
 	files := make(map[string]any)
 	for _, name := range names {
