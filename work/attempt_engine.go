@@ -19,7 +19,7 @@ type engine interface {
 	engineLifecycle
 }
 
-// engineCalls has the public calls, after the check of their arguments. Methods cannot be generic, so they
+// engineCalls has the public calls, after the check of their context and run. Methods cannot be generic, so they
 // take a reflect.Type, and return a value of that type or nil, which [typed] converts.
 type engineCalls interface {
 	do(ctx context.Context, step stepCall) (any, error)
@@ -42,9 +42,8 @@ type engineCalls interface {
 	// defersProgress reports whether the engine has taken the value for its next write.
 	defersProgress(value registry.JSON) bool
 
-	// In a plain job, enterWorkflow ends the attempt, and currentWorkflow returns nil.
+	// In a plain job, this ends the attempt.
 	enterWorkflow(ctx context.Context) (*workflow.Workflow, error)
-	currentWorkflow() *workflow.Workflow
 	// In a workflow, these end the attempt.
 	admitPlainCall(ctx context.Context) error
 	awaitChild(ctx context.Context, id string, siblings []string) (registry.ProcessAwaitOutput, error)

@@ -85,7 +85,7 @@ type nesting interface {
 }
 
 // callFunction calls a step's function under its timeout, and recovers a panic. It calls returned with the
-// function's error while the timeout's context is still live.
+// function's error before it cancels the timeout's context.
 func (c *baseCall) callFunction(ctx context.Context, s *stepFunction, fn func(context.Context) (any, error), timeout time.Duration, returned func(error)) (value any, timedOut bool, err error) {
 	if timeout != 0 {
 		var stop context.CancelFunc

@@ -39,7 +39,8 @@ const logStream = "log"
 // a [Stream], it never fails the job.
 //
 // It is silent while [Run.Replaying]. A workflow drops those lines. A plain job holds them until the handler reaches
-// its next recorded call, and logs them after all if the handler starts something new, fails or returns instead.
+// its next recorded call, and passes them to the worker's logger after all if the handler starts something
+// new, fails or returns instead.
 func Logger(ctx context.Context, run *Run) *slog.Logger {
 	if present(ctx, "run", run) != nil {
 		return slog.Default()

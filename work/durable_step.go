@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Do runs fn as a durable step of a workflow. It records the outcome in the job's journal, and every
+// Do runs fn as a durable step. It records the outcome in the job's journal, and every
 // replay gets that outcome without running fn again.
 //
 // A name is used once in its scope: a second use fails the job with [FailureInvalidStep]. In a loop,
@@ -20,7 +20,7 @@ import (
 //
 // The value is stored as JSON, and Do returns what decodes from that, on the first run too. Unexported
 // fields are lost, and a number in an interface value is a [json.Number]. Any other change, such as
-// from invalid UTF-8, fails the job with [FailureOutput]. A value over
+// from invalid UTF-8, fails a strict job with [FailureOutput], and is a warning in others. A value over
 // [registry.MaxJSONBytes] goes to the cluster's value store, up to [registry.MaxValueBytes].
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
@@ -36,9 +36,8 @@ import (
 // # In a plain job
 //
 // Do is safe to call from several goroutines, and a step is the scope of the calls that fn makes with the
-// context it receives. The error for a context that is done is a StepError. Any other error, such as
+// context it receives. The error for a context that is done is a StepError. An error of another type, such as
 // [ErrWaiting] or a lost lease, ends the attempt: no further step starts, whatever the handler returns.
-// Without a [HandlerVersion], a value that changes is only a warning.
 func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.Context) (T, error), opts ...StepOption) (T, error) {
 	if err := present(ctx, "run", run); err != nil {
 		return *new(T), err

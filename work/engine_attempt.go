@@ -123,5 +123,3 @@ func (r *plainRun) enterWorkflow(ctx context.Context) (*workflow.Workflow, error
 	defer c.leave()
 	return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("the call at %s needs a workflow: register the handler with work.HandleWorkflow", workflow.CallerLine())))
 }
-
-func (r *plainRun) currentWorkflow() *workflow.Workflow { return nil }

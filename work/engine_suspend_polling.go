@@ -30,7 +30,7 @@ func (p *pass) labelBranches(ctx context.Context) context.Context {
 }
 
 // idleFrame is on the stack of a goroutine that waits in a call, waits for other goroutines, or serves a connection.
-var idleFrame = regexp.MustCompile(`/work\.(\(\*call\)\.block|\(\*pass\)\.\w+|Map\[\.\.\.\])\+|Group\)\.(Wait|Go)\+|\.(read|write)Loop\+`)
+var idleFrame = regexp.MustCompile(`/work\.(\(\*call\)\.block|\(\*(pass|handlerRun)\)\.\w+|Map\[\.\.\.\])\+|Group\)\.(Wait|Go)\+|\.(read|write)Loop\+`)
 
 // hasBusyBranch guesses whether a goroutine is on its way to a call. A wrong guess only costs time.
 func (p *pass) hasBusyBranch() bool {

@@ -55,7 +55,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 // [Join] takes its signals as they come, so select the same Join again instead of creating new waits. Those
 // that the handler never gets count as unread when the job completes or continues as new.
 //
-// A replay gets the same winner, which in a workflow follows from the recorded order of the outcomes. A branch
+// In a workflow, the future whose outcome was recorded first wins, so a replay gets the same one. A branch
 // of [Go] that loses keeps running, and taking signals, until its context is canceled. Errors are as for [Future.Await].
 //
 //	approval, deadline := work.OnSignal[bool](ctx, run, "approve"), work.Timer(ctx, run, "deadline", 72*time.Hour)

@@ -69,7 +69,7 @@ func (r *Run) Progress(value any) error {
 }
 
 // CancelRequested reports whether cancellation of the job was requested, and the reason, if any.
-// The replay of a job with a [HandlerVersion] learns of it when its context is canceled.
+// A workflow, and the replay of a plain job with a [HandlerVersion], learn of it when its context is canceled.
 func (r *Run) CancelRequested() (reason string, requested bool) {
 	if r.attempt.engine == nil { // an application's test may pass a zero Run to its handler
 		return "", false

@@ -15,8 +15,8 @@ import (
 // is canceled or finishes, unless it is [Detached]. If it does not succeed, [Future.Await] returns a
 // [*StepError] with the child's code, or with its state if it was canceled or abandoned.
 //
-// If ctx is done, no child starts, and the future has an error, as for [Do]. For a [Detached] or
-// [Compensating] child, a plain job also gets a warning.
+// If ctx is done, no child starts, the future has an error as for [Do], and the job gets a warning. A plain
+// job gets that only for a [Detached] or [Compensating] child.
 //
 // Spawn does not block. Children are registered in batches, within milliseconds and before the next
 // step or wait begins. A job can have [registry.MaxChildren] children, and a tree

@@ -24,11 +24,12 @@ import (
 // and a step that runs again replaces its text: see [Transcript]. Using the writer of an outer context
 // inside a step fails the job with [FailureInvalidStep], because that text could not be replaced.
 //
-// The writer of a workflow's own context never blocks, and only the workflow's branches may use it. That of
-// a step or plain handler is safe for concurrent use. It replaces invalid UTF-8, blocks while much text is unsent,
-// and fails once its step has returned or the lease is lost. A job has [registry.MaxStreamsPerProcess]
-// streams, each of which retains its last [registry.MaxStreamBytes]. Text that the cluster does not
-// accept is dropped with a warning in the worker's log.
+// The writer replaces invalid UTF-8. That of a workflow's own context never blocks, and only the workflow's
+// branches may use it. That of a step or plain handler is safe for concurrent use, blocks while much text is
+// unsent, and fails once its step has returned or the lease is lost.
+//
+// A job has [registry.MaxStreamsPerProcess] streams, each of which retains its last [registry.MaxStreamBytes].
+// Text that the cluster does not accept is dropped with a warning in the worker's log.
 func Stream(ctx context.Context, run *Run, name string) io.Writer {
 	if err := present(ctx, "run", run); err != nil {
 		return failedWriter{err}

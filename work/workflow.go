@@ -91,11 +91,11 @@ func enterWorkflow(ctx context.Context, run *Run) (*workflow.Workflow, error) {
 // Now returns a time that is the same in every replay of a workflow: the cluster's time of its latest
 // input, such as the result of a step, or of the job's first start. It panics outside a workflow.
 func (r *Run) Now() time.Time {
-	w := r.attempt.engine.currentWorkflow()
-	if w == nil {
+	h, _ := r.attempt.engine.(*workflowHost)
+	if h == nil || h.loop == nil {
 		panic("Run.Now needs work.HandleWorkflow: in a plain handler, read the clock in a step")
 	}
-	return timeOf(w.NowMs())
+	return timeOf(h.loop.Workflow().NowMs())
 }
 
 // StepInput records a hash of the values that a step's function has captured. A replay of a workflow that

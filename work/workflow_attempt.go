@@ -194,7 +194,7 @@ func (h *workflowHost) finalResult(err error) result {
 	return endWith(end, err)
 }
 
-// reportReplay gives the end of a workflow to a deploy check or replay test. The engine has compared the calls.
+// reportReplay gives the end of a workflow to a deploy check or replay test. The loop has compared the calls.
 func (h *workflowHost) reportReplay(err error) {
 	check, dryRun := h.attempt.worker.checking, h.attempt.worker.dryRun
 	fits := err == nil || errors.Is(err, ErrWaiting)

@@ -26,18 +26,11 @@ func (h *workflowHost) enterWorkflow(ctx context.Context) (*workflow.Workflow, e
 	return w, w.Enter(ctx)
 }
 
-func (h *workflowHost) currentWorkflow() *workflow.Workflow {
-	if h.loop == nil { // the hooks of an attempt come first
-		return nil
-	}
-	return h.loop.Workflow()
-}
-
 func (h *workflowHost) cancelReason() *string {
-	if w := h.currentWorkflow(); w != nil {
-		return w.CancelReason()
+	if h.loop == nil { // the hooks of an attempt come first
+		return h.attempt.stopRequests().Cancel
 	}
-	return h.attempt.stopRequests().Cancel
+	return h.loop.Workflow().CancelReason()
 }
 
 // check ends the attempt and the calling branch if f returns an error.

@@ -95,6 +95,7 @@ func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFu
 		o.Database = supervisedDatabase{o.Database, s.execution}
 		step.transactional, fn = true, c.inTransaction(step, fn, o)
 	}
+	defer cancel(errStepReturned) // after runtime.Goexit, this has to precede the hooks
 	value, timedOut, returned := c.callFunction(fnCtx, step, fn, o.timeout, func(error) { cancel(errStepReturned) })
 	switch {
 	case step.stopped:
@@ -151,7 +152,7 @@ func (s *workflowStep) FindCommitted() (entry *journal.Entry, err error) {
 	return entry, err
 }
 
-// supervisedDatabase asks the engine before each commit.
+// supervisedDatabase asks the loop before each commit.
 type supervisedDatabase struct {
 	jobs.StepDatabase
 	execution *workflow.Execution

@@ -39,7 +39,7 @@ type Shared struct {
 type Owner interface {
 	// JournalLoaded follows the first read.
 	JournalLoaded()
-	// JournalChanged follows each entry that a read has added.
+	// JournalChanged is called when a read may have added entries.
 	JournalChanged()
 	NoteCancelRequest(event *registry.ProcessEvent)
 	// StopRequested reports whether the job is to be canceled or abandoned.
@@ -58,7 +58,7 @@ type Attempt struct {
 	Owner   Owner
 	Process registry.ProcessRecord
 	Granted registry.ProcessLease
-	// Lease is nil until the cluster has confirmed the claim.
+	// Lease is nil until client.Keep has returned it.
 	Lease *client.Lease
 	// Number counts the job's dispatches, from 1.
 	Number uint64
