@@ -45,7 +45,7 @@ type engineCalls interface {
 	// In a plain job, this ends the attempt.
 	enterWorkflow(ctx context.Context) (*workflow.Workflow, error)
 	// In a workflow, these end the attempt.
-	admitPlainCall(ctx context.Context) error
+	requirePlainJob(ctx context.Context) error
 	awaitChild(ctx context.Context, id string, siblings []string) (registry.ProcessAwaitOutput, error)
 }
 

@@ -38,6 +38,13 @@ func (a *attempt) stepOf(ctx context.Context) *stepFunction {
 	return nil
 }
 
+// hasHandler is false when the attempt's hooks begin, and stays so if the handler is skipped.
+func (a *attempt) hasHandler() bool {
+	a.Journal.Lock()
+	defer a.Journal.Unlock()
+	return a.handler != nil
+}
+
 // logHandler returns the handler for the job's lines in the worker's log.
 func (a *attempt) logHandler() slog.Handler { return a.worker.logger.With("job", a.ID()).Handler() }
 

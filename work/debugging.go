@@ -45,6 +45,9 @@ func Logger(ctx context.Context, run *Run) *slog.Logger {
 	if present(ctx, "run", run) != nil {
 		return slog.Default()
 	}
+	if !run.attempt.hasHandler() {
+		return slog.New(run.attempt.logHandler())
+	}
 	step := run.attempt.stepOf(ctx)
 	if step == nil {
 		return run.attempt.engine.logger(ctx)

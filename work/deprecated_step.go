@@ -46,7 +46,7 @@ func Step[T any](ctx context.Context, run *Run, name string, fn func(ctx context
 
 // enterDeprecated begins a call that workflows do not have. Without an error, the caller must defer leave.
 func enterDeprecated(ctx context.Context, run *Run, named bool) (*call, error) {
-	if err := run.attempt.engine.admitPlainCall(ctx); err != nil {
+	if err := run.attempt.engine.requirePlainJob(ctx); err != nil {
 		return nil, err
 	}
 	return run.attempt.engine.(*plainRun).enter(ctx, named), nil

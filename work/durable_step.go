@@ -76,6 +76,7 @@ func StepBackoff(first, longest time.Duration) StepOption {
 
 // StepJitter shortens each backoff of the step by a random part of up to a half, so that steps that
 // have failed together are not retried together. It does not change the delay of [Retry] or [Snooze].
+// The steps of a workflow always have jitter.
 func StepJitter() StepOption { return func(o *stepOptions) { o.Jitter = true } }
 
 // StepTimeout cancels the context of each run of the step after d; 0 is no limit. A run that then

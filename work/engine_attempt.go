@@ -116,7 +116,7 @@ func (r *plainRun) declaresVersion() bool { return r.worker.versions[r.Kind()] >
 
 func (r *plainRun) defersProgress(registry.JSON) bool { return false }
 
-func (r *plainRun) admitPlainCall(context.Context) error { return nil }
+func (r *plainRun) requirePlainJob(context.Context) error { return nil }
 
 func (r *plainRun) enterWorkflow(ctx context.Context) (*workflow.Workflow, error) {
 	c := r.enter(ctx, namedCall)

@@ -10,7 +10,7 @@ import (
 //
 // A hook is called when its operation starts. It returns the context for the operation, which is ctx
 // or one that adds values to it, and a function, or nil, that is called once when the operation is
-// over. Both are called concurrently and must not block. They must not call steps, waits or
+// over. Both are called concurrently and must not block. They must not call steps, waits, [Run.Now] or
 // [Run.Progress].
 type Hooks struct {
 	// Submit is called for each job of [Submit] and [SubmitAll], and for each child that [Spawn]

@@ -102,3 +102,24 @@ func (q *failingQueue) ClaimNext(ctx context.Context, request registry.ClaimNext
 	}
 	return q.Registry.ClaimNext(ctx, request)
 }
+
+func TestLogger_WorksInTheHookOfAnAttempt(t *testing.T) {
+	for _, language := range []string{"", workflowLanguage} {
+		var lines bytes.Buffer
+		w := NewWorker(new(client.Client), WithLogger(slog.New(slog.NewTextHandler(&lines, nil))))
+		var claim registry.ClaimedProcess
+		claim.Record.ID, claim.Record.Runs.Workflow = "order-1", language
+		a := w.newAttempt(&claim, 0)
+		a.hooks = []Hooks{{Attempt: func(ctx context.Context, run *Run) (context.Context, func(Outcome, string, error)) {
+			Logger(ctx, run).Info("claimed", "replaying", run.Replaying(ctx))
+			if _, err := Stream(ctx, run, "answer").Write([]byte("text")); err == nil {
+				t.Errorf("workflow %q: a stream has taken text without a lease", language)
+			}
+			return ctx, nil
+		}}}
+		a.beginHooks(t.Context(), nil)
+		if !strings.Contains(lines.String(), "msg=claimed job=order-1 replaying=false") {
+			t.Errorf("workflow %q: logged %q", language, &lines)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"errors"
 	"io"
 	"iter"
 	"slices"
@@ -36,6 +37,9 @@ func Stream(ctx context.Context, run *Run, name string) io.Writer {
 	}
 	if step := run.attempt.stepOf(ctx); step != nil {
 		return &streamWriter{step: step, name: name}
+	}
+	if !run.attempt.hasHandler() {
+		return failedWriter{errors.New("the handler has not started: call work.Stream in middleware instead of a hook")}
 	}
 	return run.attempt.engine.stream(ctx, name)
 }

@@ -231,8 +231,8 @@ func (h *workflowHost) rejectInStep(ctx context.Context) error {
 	return h.failSteps(Fail(FailureInvalidStep, fmt.Errorf("the call at %s is inside a step: make it in the workflow, where work.Scope groups calls", workflow.CallerLine())))
 }
 
-// admitPlainCall ends the attempt because of a call that only plain handlers have.
-func (h *workflowHost) admitPlainCall(ctx context.Context) error {
+// requirePlainJob ends the attempt because of a call that only plain handlers have.
+func (h *workflowHost) requirePlainJob(ctx context.Context) error {
 	h.attempt.Journal.Lock()
 	defer h.attempt.Journal.Unlock()
 	err := Code(FailureNotDeterministic, fmt.Errorf("a workflow cannot make the call at %s: "+
@@ -243,5 +243,5 @@ func (h *workflowHost) admitPlainCall(ctx context.Context) error {
 }
 
 func (h *workflowHost) awaitChild(ctx context.Context, _ string, _ []string) (registry.ProcessAwaitOutput, error) {
-	return registry.ProcessAwaitOutput{}, h.admitPlainCall(ctx)
+	return registry.ProcessAwaitOutput{}, h.requirePlainJob(ctx)
 }
