@@ -11,6 +11,8 @@ import (
 
 // future is the part of a [Future] that does not depend on its type.
 type future struct {
+	_ [0]func() // a comparable Future would have to stay so
+
 	// engine has created the future, and keeps its state in wait.
 	engine  engine
 	wait    any
