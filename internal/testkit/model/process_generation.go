@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -52,6 +53,9 @@ func (op ContinueProcess) step(s *State) Answer {
 			Life: old.Life, State: old.State, Code: old.Output.Code, Message: firstBytes(old.Output.Message, 256), EndedAtMs: old.recordAnswer().Record.EndedAtMs,
 			ContinuedAtMs: s.ClockMs, By: op.By, Reason: op.How.Reason, KeptEvents: uint64(len(p.Events)),
 		})
+		if old.Runs.Workflow != "" && !op.How.Restart {
+			lives[len(lives)-1].IntactTrace = intactEvents(old)
+		}
 		s.changed(p)
 		if newest := &lives[len(lives)-1]; s.ShowsSteps && op.How.Restart {
 			newest.Epoch = p.Revision
@@ -90,6 +94,22 @@ func keptEvents(old *Process) (kept []Event) {
 		}
 	}
 	return kept
+}
+
+// intactEvents models intact_trace for a workflow, as in spec 17.5. The model makes no cuts, so only
+// entries that an earlier continue has not counted as intact end the count.
+func intactEvents(old *Process) uint64 {
+	kept := keptEvents(old)
+	if len(old.PastLives) > 0 {
+		previous := old.PastLives[len(old.PastLives)-1]
+		for _, e := range kept {
+			isEntry := e.EventType == "work.step" || strings.HasPrefix(e.ReplayKey, answerKey)
+			if isEntry && previous.IntactTrace < e.Sequence && e.Sequence <= previous.KeptEvents {
+				return e.Sequence - 1
+			}
+		}
+	}
+	return uint64(len(kept))
 }
 
 // EarlierEvents models spec 5.46.
