@@ -78,7 +78,7 @@ type activity struct {
 	pendingBytes int
 }
 
-// typed takes nil for the zero value.
+// typed converts a value from an engine to T. A nil value becomes the zero value.
 func typed[T any](value any, err error) (T, error) {
 	converted, _ := value.(T)
 	return converted, err

@@ -15,7 +15,7 @@ import (
 // handler that succeeds, or for its result to be stored, because thousands of waiting stacks would cost
 // more than such jobs. So each stage calls the next one, possibly in another goroutine. ADR 0037.
 
-// stages has the state that the stages hand on.
+// stages has what each stage of an attempt passes to the next.
 type stages struct {
 	attempt *attempt
 	// ctx is canceled when the worker begins to shut down, and writeCtx when it must stop writing.

@@ -11,7 +11,7 @@ import (
 
 // future is the part of a [Future] that does not depend on its type.
 type future struct {
-	_ [0]func() // a comparable Future would have to stay so
+	_ [0]func() // keeps Future incomparable, so that == does not become part of the API
 
 	// engine has created the future, and keeps its state in wait.
 	engine  engine

@@ -25,7 +25,7 @@ type streamWriter struct {
 	partial []byte
 }
 
-// failedWriter is what [Stream] returns for invalid arguments.
+// failedWriter is what [Stream] returns for invalid arguments, and before the handler has started.
 type failedWriter struct{ err error }
 
 func (w failedWriter) Write([]byte) (int, error) { return 0, w.err }

@@ -10,8 +10,8 @@ import (
 //
 // A hook is called when its operation starts. It returns the context for the operation, which is ctx
 // or one that adds values to it, and a function, or nil, that is called once when the operation is
-// over. Both are called concurrently and must not block. They must not call steps, waits, [Run.Now] or
-// [Run.Progress].
+// over. Both are called concurrently and must not block. They must not call steps, waits or
+// [Run.Progress]. [Run.Now] panics until the workflow has started, which is after Attempt.
 type Hooks struct {
 	// Submit is called for each job of [Submit] and [SubmitAll], and for each child that [Spawn]
 	// starts, but not when that call is replayed. It may change the job's labels, within the limits

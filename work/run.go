@@ -92,7 +92,7 @@ func (r *Run) Replaying(ctx context.Context) bool {
 	return r != nil && r.attempt.engine.replaying(ctx)
 }
 
-// ErrWaiting means that the job is suspended. In a workflow, only middleware sees it: see [HandleWorkflow].
+// ErrWaiting means that the job is suspended. The calls of a workflow never return it: see [HandleWorkflow].
 //
 // In a plain job, it is returned by waits, and by steps in a long backoff.
 // Any call can return it while the cluster's state is full or its value store is unavailable.
