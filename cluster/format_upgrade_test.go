@@ -15,13 +15,9 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 		reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
 		c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
 		c.register("p")
-		kind := c.leader().replica.machine.Process("p").Identity.Kind
 		// Each new format needs a command of its own here.
-		startWorkflow := func() error {
-			body := &fsm.ClaimNextLease{
-				Owner: workerClaim("w").Owner, TTLMs: 60_000, LeaseTokens: []string{"token"},
-				Workflows: []registry.WorkflowHandler{{Kind: kind, Language: "python", Version: 1}},
-			}
+		startBulk := func() error {
+			body := &fsm.StartBulk{Spec: registry.BulkSpec{Action: registry.BulkContinue, Rerun: &registry.Rerun{Names: []string{"pay"}}}}
 			_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
 			return err
 		}
@@ -30,7 +26,7 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 			return err == nil && report.Agree
 		}
 		for id := range reads {
-			if err := startWorkflow(); registry.CodeOf(err) != registry.CodeUnsupported {
+			if err := startBulk(); registry.CodeOf(err) != registry.CodeUnsupported {
 				t.Errorf("before %s reads the newest format: %v", id, err)
 			}
 			c.eventually("all have the same state", agree)
@@ -46,14 +42,16 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 			}
 			return true
 		})
-		if err := startWorkflow(); err != nil {
+		if err := startBulk(); err != nil {
 			t.Fatal(err)
 		}
 		c.eventually("all have the same state", agree)
 		for id := range reads {
-			if runs := c.node(id).replica.machine.Process("p").Runs; runs.Workflow != "python" {
-				t.Errorf("%s has %+v", id, runs)
-			}
+			c.node(id).replica.machine.Read(func(v fsm.View) {
+				if bulk, err := v.Bulk(1); err != nil || bulk.Spec.Rerun == nil {
+					t.Errorf("%s has %+v, %v", id, bulk, err)
+				}
+			})
 		}
 	})
 }

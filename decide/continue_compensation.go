@@ -49,7 +49,11 @@ func (p *plan) checkResumed(life *fsm.Life, j *journal.Plan, how registry.Contin
 		// The next generation is not canceled, so it need not reach its cleanup either.
 		case spawned.Late || cleanup && life.Runs.Cancellation != nil:
 			if versioned || spawned.Late && cleanup {
-				return "", unaskedChildRefusal(child.ID)
+				refusal := unaskedChildRefusal(child.ID)
+				if how.Rerun != nil && !spawned.Unread && !cleanup {
+					refusal.advice += ", or add --rerun " + rules.ShellWord(spawned.Name)
+				}
+				return "", refusal
 			}
 			warning = cmp.Or(warning, fmt.Sprintf("a continue has resumed the child `%s`, which was spawned after a failure or cancellation: cancel it if it is a compensation or fallback", child.ID))
 		}

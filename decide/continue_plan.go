@@ -112,7 +112,11 @@ func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 		p.known = &knownJournal{id: life.ID, revision: life.Revision, plan: p.journal(life, p.how)}
 	}
 	j, before := p.known.plan, len(p.lives)
-	refusal := p.addFamily(life, j, p.how)
+	how := p.how
+	if how.Rerun != nil { // the same rules apply to children and keys
+		how.From = journal.FromEnd
+	}
+	refusal := p.addFamily(life, j, how)
 	if refusal != nil {
 		for _, undone := range p.lives[before:] {
 			delete(p.planned, undone.ProcessID)
@@ -127,6 +131,8 @@ func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 
 func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuation) *lifeRefusal {
 	switch {
+	case j.RerunProblem != nil:
+		return rerunRefusal(j)
 	case j.NoSuchStep:
 		return &lifeRefusal{reason: refusedNoStep, steps: j.Kept()}
 	case j.Unsafe != nil:
@@ -336,6 +342,8 @@ func (p *plan) check(life *fsm.Life) *lifeRefusal {
 		return &lifeRefusal{reason: fsm.RefusedPruned}
 	case p.caller != nil && !p.caller.MayUse(life.Identity.Kind):
 		return &lifeRefusal{reason: refusedDenied}
+	case !life.Status.State.Terminal() && p.how.Rerun != nil && life.Runs.Workflow != "":
+		return &lifeRefusal{reason: refusedRunning, advice: "has not finished. If it is stalled or retrying, first end it with cancel --force, which runs no cleanup"}
 	case !life.Status.State.Terminal():
 		return &lifeRefusal{reason: refusedRunning}
 	case life.Status.State == registry.StateCompleted:
@@ -489,9 +497,16 @@ func obstacleText(u *journal.Unsafe) string {
 		problem = fmt.Sprintf("has more than %d failures and interruptions to withdraw", journal.MaxWithdrawn)
 	}
 	text := problem + ". If the workflow has undone its work, as with a refund, use restart. Otherwise use --from " + journal.FromEnd
-	const repeats = " to repeat that call and all later ones, with new idempotency keys"
 	if u.Failure == "" {
-		return text + " to keep every result and handled failure, or --from with a call" + repeats
+		text += " to keep every result and handled failure, or --from with a call" + repeatsFrom
+	} else {
+		text += fmt.Sprintf(" to try again at %q and keep every result, or --from %s", u.Failure, rules.ShellWord(u.Failure)) + repeatsFrom
 	}
-	return text + fmt.Sprintf(" to try again at %q and keep every result, or --from %s", u.Failure, rules.ShellWord(u.Failure)) + repeats
+	if len(u.Handled) > 0 {
+		text += ". If no other call has replaced a handled failure, --rerun with its name runs it again and keeps every result: " + rules.QuoteNames(u.Handled)
+	}
+	return text
 }
+
+// repeatsFrom follows the advice to use --from with a call.
+const repeatsFrom = " to repeat that call and all later ones, with new idempotency keys"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -62,7 +63,7 @@ func (r *Registry) continueFamily(ctx context.Context, processID string, how reg
 				ahead = body
 				return fsm.Command{}, errUnchanged
 			}
-			return fsm.Command{Body: body, Call: fmt.Sprintf("%q %t %q", processID, how.Restart, how.From)}, nil
+			return fsm.Command{Body: body, Call: describeContinue(processID, how)}, nil
 		}))
 		if ahead != nil {
 			_, err = r.propose(unstamped(ctx), term.require(command(ahead, nil)))
@@ -78,6 +79,16 @@ func (r *Registry) continueFamily(ctx context.Context, processID string, how reg
 			wentAhead[child.ProcessID] = true
 		}
 	}
+}
+
+// describeContinue returns the text for the fingerprint of a request. Without Rerun, it must be the same as
+// in older versions, which may get a retry.
+func describeContinue(processID string, how registry.Continuation) string {
+	text := fmt.Sprintf("%q %t %q", processID, how.Restart, how.From)
+	if how.Rerun != nil {
+		text += fmt.Sprintf(" %q", how.Rerun.Names)
+	}
+	return text
 }
 
 // maxRepairs is how many calls may plan a continue, or preview it, at the same time. A plan takes
@@ -122,6 +133,9 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 		return preview, cmp.Or[error](err, refusal.asError(processID))
 	}
 	preview = registry.ContinuePreview{Kept: steps.Kept(), Forgotten: steps.Discarded(), Children: uint64(len(plan.lives) - 1)}
+	preview.Plan = steps.Summary()
+	// Even a step that has no entry yet may have used its key.
+	preview.Plan.NewKeys = plan.epochs && (how.Restart || how.From != "" && how.From != journal.FromEnd)
 	preview.HandledBy, preview.NotBeforeMs = plan.handlerOf(root), root.Runs.NotBeforeMs
 	preview.Handled = steps.Handled[:min(len(steps.Handled), registry.MaxPreviewed)]
 	for _, child := range plan.lives[:min(preview.Children, registry.MaxPreviewed)] {

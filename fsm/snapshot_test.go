@@ -225,6 +225,11 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 	workflows := goldenWorkflowState(t)
 	m = restored(t, goldenFile(t, 5, goldenSnapshot, write(t, workflows.m.Snapshot())))
 	want(t, "hash of the restored state of format 5", hashOfSnapshot(t, m.Snapshot()), workflows.hash())
+	reruns := newRig(t)
+	reruns.must(&RaiseFormat{Format: 6})
+	reruns.must(&StartBulk{Spec: registry.BulkSpec{Action: registry.BulkContinue, Rerun: &registry.Rerun{Names: []string{"pay *"}}}})
+	m = restored(t, goldenFile(t, 6, goldenSnapshot, write(t, reruns.m.Snapshot())))
+	want(t, "hash of the restored state of format 6", hashOfSnapshot(t, m.Snapshot()), reruns.hash())
 }
 
 // TestARestoredMachineAnswersAsTheOther restores into one that had another state.

@@ -90,6 +90,9 @@ type BulkSpec struct {
 	Reason      string `codec:"5,omitempty"`
 	// OverMs spreads the changes evenly over this duration, at most [MaxDelayMs].
 	OverMs uint64 `codec:"6,omitempty"`
+	// Rerun is as in [Continuation]. A process is skipped unless every name matches. It needs storage
+	// format 6.
+	Rerun *Rerun `codec:"7,omitempty,format=6"`
 }
 
 // BulkRecord is the current state of a bulk operation.

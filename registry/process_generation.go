@@ -38,6 +38,17 @@ type Continuation struct {
 	IncludeOnce bool `json:"include_once,omitempty"`
 	// Reason is a human-readable note of at most [MaxReasonBytes].
 	Reason string `json:"reason,omitempty"`
+	// Rerun names calls of a workflow to run again. It excludes Restart, and any From but "work.end".
+	// A node of 0.5.0 or earlier returns Unsupported.
+	Rerun *Rerun `json:"rerun,omitempty"`
+}
+
+// Rerun withdraws failures that a workflow has handled, in addition to those that ended it. All other
+// outcomes and all idempotency keys are kept. See spec 17.5.
+type Rerun struct {
+	// Names has 1 to [MaxRerunNames] paths of failed calls, in which * matches any text. An exact name
+	// may also be that of a step which finished after the first withdrawn failure.
+	Names []string `codec:"1,omitempty" json:"names"`
 }
 
 // Limits on generations and previews.
@@ -45,6 +56,7 @@ const (
 	// MaxPastLives is how many earlier generations a record lists.
 	MaxPastLives   = 8
 	MaxReasonBytes = 1024
+	MaxRerunNames  = 100
 	// MaxPreviewed is the maximum length of each list in a preview.
 	MaxPreviewed = 100
 )
@@ -68,6 +80,38 @@ type ContinuePreview struct {
 	// NotBeforeMs is when the process would become ready, on the cluster clock, if it finished
 	// before its delay had elapsed. 0 means immediately.
 	NotBeforeMs uint64 `json:"not_before_ms,omitempty"`
+	// Plan is nil if the leader runs 0.5.0 or earlier.
+	Plan *ContinuePlan `json:"plan,omitempty"`
+}
+
+// ContinuePlan counts the recorded calls of a job by what a continue does with them. A call is a step,
+// child, question, signal wait or named timer. The counts are exact, while each list has the first
+// [MaxPreviewed] items.
+type ContinuePlan struct {
+	// Discarded counts the calls that start over. DiscardedFinished of them had succeeded, and
+	// DiscardedFailures had failed, expired or been given up. The rest were open.
+	Discarded         uint64   `json:"discarded"`
+	DiscardedFinished uint64   `json:"discarded_finished"`
+	DiscardedFailures uint64   `json:"discarded_failures"`
+	DiscardedNames    []string `json:"discarded_names,omitempty"`
+	// Kept counts the other calls, except for the failures that stay.
+	Kept             uint64   `json:"kept"`
+	KeptFailures     uint64   `json:"kept_failures"`
+	KeptFailureNames []string `json:"kept_failure_names,omitempty"`
+	// NewKeys means that the steps which run again get new idempotency keys.
+	NewKeys bool `json:"new_keys"`
+	// Reopened counts the questions among the discarded calls.
+	Reopened  uint64             `json:"reopened"`
+	Questions []ReopenedQuestion `json:"questions,omitempty"`
+	// Warnings are sentences for the operator.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// ReopenedQuestion is a question that needs an answer again after a continue.
+type ReopenedQuestion struct {
+	Name string `json:"name"`
+	// Approvers, unless empty, has the only callers that could answer it.
+	Approvers []string `json:"approvers,omitempty"`
 }
 
 // PastLife records how an earlier generation finished, and who continued or restarted it.

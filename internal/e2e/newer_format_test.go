@@ -179,6 +179,13 @@ func testReleasedNode(t *testing.T, released string, r release.Release) {
 	n.must(t, binary, "backup", "save", file)
 	n.must(t, released, "backup", "inspect", file)
 
+	if r.Format >= 2 && r.Format <= release.V0_5.Format {
+		how := registry.Continuation{Rerun: &registry.Rerun{Names: []string{"charge"}}}
+		if _, err := n.ContinueProcess(t.Context(), "order", how); registry.CodeOf(err) != registry.CodeUnsupported {
+			t.Errorf("a rerun against a node without it: %v", err)
+		}
+	}
+
 	if r == release.V0_4 { // it has unit rates, but no preview
 		n.must(t, binary, "limit", "set", "api", "--unit-rate", "tokens=100/1m")
 		if _, err := n.run(t, binary, "limit", "set", "api", "--unit-rate", "tokens=5/1m", "--dry-run"); err == nil || !strings.Contains(err.Error(), "upgrade") {

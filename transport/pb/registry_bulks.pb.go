@@ -144,7 +144,9 @@ type BulkSpec struct {
 	IncludeOnce bool   `protobuf:"varint,4,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
 	Reason      string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Spreads the changes evenly over this time.
-	OverMs        uint64 `protobuf:"varint,6,opt,name=over_ms,json=overMs,proto3" json:"over_ms,omitempty"`
+	OverMs uint64 `protobuf:"varint,6,opt,name=over_ms,json=overMs,proto3" json:"over_ms,omitempty"`
+	// As in Continuation. A process is skipped unless every name matches. It needs storage format 6.
+	Rerun         *Rerun `protobuf:"bytes,7,opt,name=rerun,proto3" json:"rerun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +221,13 @@ func (x *BulkSpec) GetOverMs() uint64 {
 		return x.OverMs
 	}
 	return 0
+}
+
+func (x *BulkSpec) GetRerun() *Rerun {
+	if x != nil {
+		return x.Rerun
+	}
+	return nil
 }
 
 // BulkCount counts the processes that share a reason or cause.
@@ -1316,14 +1325,15 @@ var File_holdfast_v1_registry_bulks_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_bulks_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_bulks.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xdb\x01\n" +
+	" holdfast/v1/registry_bulks.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x19holdfast/v1/process.proto\x1a holdfast/v1/registry_lives.proto\x1a\x16holdfast/v1/work.proto\"\x85\x02\n" +
 	"\bBulkSpec\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.holdfast.v1.BulkActionR\x06action\x126\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1e.holdfast.v1.ProcessListFilterR\x06filter\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12!\n" +
 	"\finclude_once\x18\x04 \x01(\bR\vincludeOnce\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x17\n" +
-	"\aover_ms\x18\x06 \x01(\x04R\x06overMs\"5\n" +
+	"\aover_ms\x18\x06 \x01(\x04R\x06overMs\x12(\n" +
+	"\x05rerun\x18\a \x01(\v2\x12.holdfast.v1.RerunR\x05rerun\"5\n" +
 	"\tBulkCount\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\"\xe2\x03\n" +
@@ -1453,45 +1463,47 @@ var file_holdfast_v1_registry_bulks_proto_goTypes = []any{
 	(*ListBulkRefusalsRequest)(nil),  // 19: holdfast.v1.ListBulkRefusalsRequest
 	(*ListBulkRefusalsResponse)(nil), // 20: holdfast.v1.ListBulkRefusalsResponse
 	(*ProcessListFilter)(nil),        // 21: holdfast.v1.ProcessListFilter
-	(*Author)(nil),                   // 22: holdfast.v1.Author
-	(*Pause)(nil),                    // 23: holdfast.v1.Pause
-	(*SessionStamp)(nil),             // 24: holdfast.v1.SessionStamp
-	(ReadLevel)(0),                   // 25: holdfast.v1.ReadLevel
-	(*PageRequest)(nil),              // 26: holdfast.v1.PageRequest
+	(*Rerun)(nil),                    // 22: holdfast.v1.Rerun
+	(*Author)(nil),                   // 23: holdfast.v1.Author
+	(*Pause)(nil),                    // 24: holdfast.v1.Pause
+	(*SessionStamp)(nil),             // 25: holdfast.v1.SessionStamp
+	(ReadLevel)(0),                   // 26: holdfast.v1.ReadLevel
+	(*PageRequest)(nil),              // 27: holdfast.v1.PageRequest
 }
 var file_holdfast_v1_registry_bulks_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.BulkSpec.action:type_name -> holdfast.v1.BulkAction
 	21, // 1: holdfast.v1.BulkSpec.filter:type_name -> holdfast.v1.ProcessListFilter
-	0,  // 2: holdfast.v1.BulkRecord.action:type_name -> holdfast.v1.BulkAction
-	22, // 3: holdfast.v1.BulkRecord.by:type_name -> holdfast.v1.Author
-	1,  // 4: holdfast.v1.BulkRecord.state:type_name -> holdfast.v1.BulkState
-	23, // 5: holdfast.v1.BulkRecord.halted:type_name -> holdfast.v1.Pause
-	3,  // 6: holdfast.v1.BulkRecord.refused:type_name -> holdfast.v1.BulkCount
-	3,  // 7: holdfast.v1.BulkPreview.refused:type_name -> holdfast.v1.BulkCount
-	3,  // 8: holdfast.v1.BulkPreview.causes:type_name -> holdfast.v1.BulkCount
-	2,  // 9: holdfast.v1.StartBulkRequest.spec:type_name -> holdfast.v1.BulkSpec
-	24, // 10: holdfast.v1.StartBulkRequest.session:type_name -> holdfast.v1.SessionStamp
-	4,  // 11: holdfast.v1.StartBulkResponse.bulk:type_name -> holdfast.v1.BulkRecord
-	2,  // 12: holdfast.v1.PreviewBulkRequest.spec:type_name -> holdfast.v1.BulkSpec
-	25, // 13: holdfast.v1.PreviewBulkRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	5,  // 14: holdfast.v1.PreviewBulkResponse.preview:type_name -> holdfast.v1.BulkPreview
-	1,  // 15: holdfast.v1.SetBulkStateRequest.state:type_name -> holdfast.v1.BulkState
-	24, // 16: holdfast.v1.SetBulkStateRequest.session:type_name -> holdfast.v1.SessionStamp
-	4,  // 17: holdfast.v1.SetBulkStateResponse.bulk:type_name -> holdfast.v1.BulkRecord
-	24, // 18: holdfast.v1.RemoveBulkRequest.session:type_name -> holdfast.v1.SessionStamp
-	25, // 19: holdfast.v1.GetBulkRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	4,  // 20: holdfast.v1.GetBulkResponse.bulk:type_name -> holdfast.v1.BulkRecord
-	26, // 21: holdfast.v1.ListBulksRequest.page:type_name -> holdfast.v1.PageRequest
-	25, // 22: holdfast.v1.ListBulksRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	4,  // 23: holdfast.v1.ListBulksResponse.bulks:type_name -> holdfast.v1.BulkRecord
-	26, // 24: holdfast.v1.ListBulkRefusalsRequest.page:type_name -> holdfast.v1.PageRequest
-	25, // 25: holdfast.v1.ListBulkRefusalsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	6,  // 26: holdfast.v1.ListBulkRefusalsResponse.refusals:type_name -> holdfast.v1.BulkRefusal
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	22, // 2: holdfast.v1.BulkSpec.rerun:type_name -> holdfast.v1.Rerun
+	0,  // 3: holdfast.v1.BulkRecord.action:type_name -> holdfast.v1.BulkAction
+	23, // 4: holdfast.v1.BulkRecord.by:type_name -> holdfast.v1.Author
+	1,  // 5: holdfast.v1.BulkRecord.state:type_name -> holdfast.v1.BulkState
+	24, // 6: holdfast.v1.BulkRecord.halted:type_name -> holdfast.v1.Pause
+	3,  // 7: holdfast.v1.BulkRecord.refused:type_name -> holdfast.v1.BulkCount
+	3,  // 8: holdfast.v1.BulkPreview.refused:type_name -> holdfast.v1.BulkCount
+	3,  // 9: holdfast.v1.BulkPreview.causes:type_name -> holdfast.v1.BulkCount
+	2,  // 10: holdfast.v1.StartBulkRequest.spec:type_name -> holdfast.v1.BulkSpec
+	25, // 11: holdfast.v1.StartBulkRequest.session:type_name -> holdfast.v1.SessionStamp
+	4,  // 12: holdfast.v1.StartBulkResponse.bulk:type_name -> holdfast.v1.BulkRecord
+	2,  // 13: holdfast.v1.PreviewBulkRequest.spec:type_name -> holdfast.v1.BulkSpec
+	26, // 14: holdfast.v1.PreviewBulkRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	5,  // 15: holdfast.v1.PreviewBulkResponse.preview:type_name -> holdfast.v1.BulkPreview
+	1,  // 16: holdfast.v1.SetBulkStateRequest.state:type_name -> holdfast.v1.BulkState
+	25, // 17: holdfast.v1.SetBulkStateRequest.session:type_name -> holdfast.v1.SessionStamp
+	4,  // 18: holdfast.v1.SetBulkStateResponse.bulk:type_name -> holdfast.v1.BulkRecord
+	25, // 19: holdfast.v1.RemoveBulkRequest.session:type_name -> holdfast.v1.SessionStamp
+	26, // 20: holdfast.v1.GetBulkRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	4,  // 21: holdfast.v1.GetBulkResponse.bulk:type_name -> holdfast.v1.BulkRecord
+	27, // 22: holdfast.v1.ListBulksRequest.page:type_name -> holdfast.v1.PageRequest
+	26, // 23: holdfast.v1.ListBulksRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	4,  // 24: holdfast.v1.ListBulksResponse.bulks:type_name -> holdfast.v1.BulkRecord
+	27, // 25: holdfast.v1.ListBulkRefusalsRequest.page:type_name -> holdfast.v1.PageRequest
+	26, // 26: holdfast.v1.ListBulkRefusalsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	6,  // 27: holdfast.v1.ListBulkRefusalsResponse.refusals:type_name -> holdfast.v1.BulkRefusal
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_bulks_proto_init() }
@@ -1501,6 +1513,7 @@ func file_holdfast_v1_registry_bulks_proto_init() {
 	}
 	file_holdfast_v1_call_proto_init()
 	file_holdfast_v1_process_proto_init()
+	file_holdfast_v1_registry_lives_proto_init()
 	file_holdfast_v1_work_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -30,8 +30,10 @@ type Continuation struct {
 	// A step, question or signal. Its first event and all later events are discarded.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// Also continue owner_bound processes.
-	IncludeOnce   bool   `protobuf:"varint,3,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	IncludeOnce bool   `protobuf:"varint,3,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
+	Reason      string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Only for a workflow. It excludes restart, and any from but "work.end".
+	Rerun         *Rerun `protobuf:"bytes,5,opt,name=rerun,proto3" json:"rerun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +96,61 @@ func (x *Continuation) GetReason() string {
 	return ""
 }
 
+func (x *Continuation) GetRerun() *Rerun {
+	if x != nil {
+		return x.Rerun
+	}
+	return nil
+}
+
+// Rerun withdraws failures that a workflow has handled, in addition to those that ended it. All other
+// outcomes and all idempotency keys are kept.
+type Rerun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 100 paths of failed calls, in which * matches any text. An exact name may also be that of a
+	// step which finished after the first withdrawn failure.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rerun) Reset() {
+	*x = Rerun{}
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rerun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rerun) ProtoMessage() {}
+
+func (x *Rerun) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rerun.ProtoReflect.Descriptor instead.
+func (*Rerun) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Rerun) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // ContinuePreview describes what the next generation would start with. Each list has at most 100
 // names.
 type ContinuePreview struct {
@@ -108,14 +165,16 @@ type ContinuePreview struct {
 	// An ancestor that has already handled the failure of the process.
 	HandledBy string `protobuf:"bytes,6,opt,name=handled_by,json=handledBy,proto3" json:"handled_by,omitempty"`
 	// When the process would become ready, if it keeps a delay. 0 means immediately.
-	NotBeforeMs   uint64 `protobuf:"varint,7,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
+	NotBeforeMs uint64 `protobuf:"varint,7,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
+	// Absent if the leader runs 0.5.0 or earlier.
+	Plan          *ContinuePlan `protobuf:"bytes,8,opt,name=plan,proto3" json:"plan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ContinuePreview) Reset() {
 	*x = ContinuePreview{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[1]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -127,7 +186,7 @@ func (x *ContinuePreview) String() string {
 func (*ContinuePreview) ProtoMessage() {}
 
 func (x *ContinuePreview) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[1]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -140,7 +199,7 @@ func (x *ContinuePreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinuePreview.ProtoReflect.Descriptor instead.
 func (*ContinuePreview) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ContinuePreview) GetKept() []string {
@@ -192,6 +251,198 @@ func (x *ContinuePreview) GetNotBeforeMs() uint64 {
 	return 0
 }
 
+func (x *ContinuePreview) GetPlan() *ContinuePlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+// ContinuePlan counts the recorded calls of a job by what a continue does with them. The counts are
+// exact, while each list has the first 100 items.
+type ContinuePlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The calls that start over, and those among them that had succeeded or failed.
+	Discarded         uint64   `protobuf:"varint,1,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	DiscardedFinished uint64   `protobuf:"varint,2,opt,name=discarded_finished,json=discardedFinished,proto3" json:"discarded_finished,omitempty"`
+	DiscardedFailures uint64   `protobuf:"varint,3,opt,name=discarded_failures,json=discardedFailures,proto3" json:"discarded_failures,omitempty"`
+	DiscardedNames    []string `protobuf:"bytes,4,rep,name=discarded_names,json=discardedNames,proto3" json:"discarded_names,omitempty"`
+	// The other calls, except for the failures that stay.
+	Kept             uint64   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`
+	KeptFailures     uint64   `protobuf:"varint,6,opt,name=kept_failures,json=keptFailures,proto3" json:"kept_failures,omitempty"`
+	KeptFailureNames []string `protobuf:"bytes,7,rep,name=kept_failure_names,json=keptFailureNames,proto3" json:"kept_failure_names,omitempty"`
+	// The steps that run again get new idempotency keys.
+	NewKeys bool `protobuf:"varint,8,opt,name=new_keys,json=newKeys,proto3" json:"new_keys,omitempty"`
+	// The questions among the discarded calls.
+	Reopened  uint64              `protobuf:"varint,9,opt,name=reopened,proto3" json:"reopened,omitempty"`
+	Questions []*ReopenedQuestion `protobuf:"bytes,10,rep,name=questions,proto3" json:"questions,omitempty"`
+	// Sentences for the operator.
+	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContinuePlan) Reset() {
+	*x = ContinuePlan{}
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContinuePlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContinuePlan) ProtoMessage() {}
+
+func (x *ContinuePlan) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContinuePlan.ProtoReflect.Descriptor instead.
+func (*ContinuePlan) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ContinuePlan) GetDiscarded() uint64 {
+	if x != nil {
+		return x.Discarded
+	}
+	return 0
+}
+
+func (x *ContinuePlan) GetDiscardedFinished() uint64 {
+	if x != nil {
+		return x.DiscardedFinished
+	}
+	return 0
+}
+
+func (x *ContinuePlan) GetDiscardedFailures() uint64 {
+	if x != nil {
+		return x.DiscardedFailures
+	}
+	return 0
+}
+
+func (x *ContinuePlan) GetDiscardedNames() []string {
+	if x != nil {
+		return x.DiscardedNames
+	}
+	return nil
+}
+
+func (x *ContinuePlan) GetKept() uint64 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *ContinuePlan) GetKeptFailures() uint64 {
+	if x != nil {
+		return x.KeptFailures
+	}
+	return 0
+}
+
+func (x *ContinuePlan) GetKeptFailureNames() []string {
+	if x != nil {
+		return x.KeptFailureNames
+	}
+	return nil
+}
+
+func (x *ContinuePlan) GetNewKeys() bool {
+	if x != nil {
+		return x.NewKeys
+	}
+	return false
+}
+
+func (x *ContinuePlan) GetReopened() uint64 {
+	if x != nil {
+		return x.Reopened
+	}
+	return 0
+}
+
+func (x *ContinuePlan) GetQuestions() []*ReopenedQuestion {
+	if x != nil {
+		return x.Questions
+	}
+	return nil
+}
+
+func (x *ContinuePlan) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// ReopenedQuestion is a question that needs an answer again after a continue.
+type ReopenedQuestion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Unless empty, the only callers that could answer it.
+	Approvers     []string `protobuf:"bytes,2,rep,name=approvers,proto3" json:"approvers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReopenedQuestion) Reset() {
+	*x = ReopenedQuestion{}
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReopenedQuestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReopenedQuestion) ProtoMessage() {}
+
+func (x *ReopenedQuestion) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReopenedQuestion.ProtoReflect.Descriptor instead.
+func (*ReopenedQuestion) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ReopenedQuestion) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReopenedQuestion) GetApprovers() []string {
+	if x != nil {
+		return x.Approvers
+	}
+	return nil
+}
+
 // ContinueProcessRequest holds the arguments of ContinueProcess.
 type ContinueProcessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -204,7 +455,7 @@ type ContinueProcessRequest struct {
 
 func (x *ContinueProcessRequest) Reset() {
 	*x = ContinueProcessRequest{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -216,7 +467,7 @@ func (x *ContinueProcessRequest) String() string {
 func (*ContinueProcessRequest) ProtoMessage() {}
 
 func (x *ContinueProcessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -229,7 +480,7 @@ func (x *ContinueProcessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinueProcessRequest.ProtoReflect.Descriptor instead.
 func (*ContinueProcessRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ContinueProcessRequest) GetProcessId() string {
@@ -263,7 +514,7 @@ type ContinueProcessResponse struct {
 
 func (x *ContinueProcessResponse) Reset() {
 	*x = ContinueProcessResponse{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -275,7 +526,7 @@ func (x *ContinueProcessResponse) String() string {
 func (*ContinueProcessResponse) ProtoMessage() {}
 
 func (x *ContinueProcessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -288,7 +539,7 @@ func (x *ContinueProcessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinueProcessResponse.ProtoReflect.Descriptor instead.
 func (*ContinueProcessResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ContinueProcessResponse) GetRecord() *ProcessRecord {
@@ -310,7 +561,7 @@ type PreviewContinueRequest struct {
 
 func (x *PreviewContinueRequest) Reset() {
 	*x = PreviewContinueRequest{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -322,7 +573,7 @@ func (x *PreviewContinueRequest) String() string {
 func (*PreviewContinueRequest) ProtoMessage() {}
 
 func (x *PreviewContinueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -335,7 +586,7 @@ func (x *PreviewContinueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewContinueRequest.ProtoReflect.Descriptor instead.
 func (*PreviewContinueRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PreviewContinueRequest) GetProcessId() string {
@@ -369,7 +620,7 @@ type PreviewContinueResponse struct {
 
 func (x *PreviewContinueResponse) Reset() {
 	*x = PreviewContinueResponse{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +632,7 @@ func (x *PreviewContinueResponse) String() string {
 func (*PreviewContinueResponse) ProtoMessage() {}
 
 func (x *PreviewContinueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +645,7 @@ func (x *PreviewContinueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewContinueResponse.ProtoReflect.Descriptor instead.
 func (*PreviewContinueResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PreviewContinueResponse) GetPreview() *ContinuePreview {
@@ -416,7 +667,7 @@ type EarlierEventsRequest struct {
 
 func (x *EarlierEventsRequest) Reset() {
 	*x = EarlierEventsRequest{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -428,7 +679,7 @@ func (x *EarlierEventsRequest) String() string {
 func (*EarlierEventsRequest) ProtoMessage() {}
 
 func (x *EarlierEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -441,7 +692,7 @@ func (x *EarlierEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierEventsRequest.ProtoReflect.Descriptor instead.
 func (*EarlierEventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EarlierEventsRequest) GetProcessId() string {
@@ -476,7 +727,7 @@ type EarlierEventsResponse struct {
 
 func (x *EarlierEventsResponse) Reset() {
 	*x = EarlierEventsResponse{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +739,7 @@ func (x *EarlierEventsResponse) String() string {
 func (*EarlierEventsResponse) ProtoMessage() {}
 
 func (x *EarlierEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +752,7 @@ func (x *EarlierEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierEventsResponse.ProtoReflect.Descriptor instead.
 func (*EarlierEventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EarlierEventsResponse) GetEvents() []*ProcessEvent {
@@ -530,7 +781,7 @@ type CancelFailureHandlerRequest struct {
 
 func (x *CancelFailureHandlerRequest) Reset() {
 	*x = CancelFailureHandlerRequest{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +793,7 @@ func (x *CancelFailureHandlerRequest) String() string {
 func (*CancelFailureHandlerRequest) ProtoMessage() {}
 
 func (x *CancelFailureHandlerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +806,7 @@ func (x *CancelFailureHandlerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailureHandlerRequest.ProtoReflect.Descriptor instead.
 func (*CancelFailureHandlerRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelFailureHandlerRequest) GetProcessId() string {
@@ -581,7 +832,7 @@ type CancelFailureHandlerResponse struct {
 
 func (x *CancelFailureHandlerResponse) Reset() {
 	*x = CancelFailureHandlerResponse{}
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +844,7 @@ func (x *CancelFailureHandlerResponse) String() string {
 func (*CancelFailureHandlerResponse) ProtoMessage() {}
 
 func (x *CancelFailureHandlerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_lives_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,19 +857,22 @@ func (x *CancelFailureHandlerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailureHandlerResponse.ProtoReflect.Descriptor instead.
 func (*CancelFailureHandlerResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_registry_lives_proto_rawDescGZIP(), []int{12}
 }
 
 var File_holdfast_v1_registry_lives_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_lives_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_lives.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/event.proto\x1a\x19holdfast/v1/process.proto\"w\n" +
+	" holdfast/v1/registry_lives.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/event.proto\x1a\x19holdfast/v1/process.proto\"\xa1\x01\n" +
 	"\fContinuation\x12\x18\n" +
 	"\arestart\x18\x01 \x01(\bR\arestart\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12!\n" +
 	"\finclude_once\x18\x03 \x01(\bR\vincludeOnce\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xd9\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12(\n" +
+	"\x05rerun\x18\x05 \x01(\v2\x12.holdfast.v1.RerunR\x05rerun\"\x1d\n" +
+	"\x05Rerun\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\x88\x02\n" +
 	"\x0fContinuePreview\x12\x12\n" +
 	"\x04kept\x18\x01 \x03(\tR\x04kept\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x03(\tR\tforgotten\x12\x1a\n" +
@@ -627,7 +881,24 @@ const file_holdfast_v1_registry_lives_proto_rawDesc = "" +
 	"\ahandled\x18\x05 \x03(\tR\ahandled\x12\x1d\n" +
 	"\n" +
 	"handled_by\x18\x06 \x01(\tR\thandledBy\x12\"\n" +
-	"\rnot_before_ms\x18\a \x01(\x04R\vnotBeforeMs\"\x99\x01\n" +
+	"\rnot_before_ms\x18\a \x01(\x04R\vnotBeforeMs\x12-\n" +
+	"\x04plan\x18\b \x01(\v2\x19.holdfast.v1.ContinuePlanR\x04plan\"\xaa\x03\n" +
+	"\fContinuePlan\x12\x1c\n" +
+	"\tdiscarded\x18\x01 \x01(\x04R\tdiscarded\x12-\n" +
+	"\x12discarded_finished\x18\x02 \x01(\x04R\x11discardedFinished\x12-\n" +
+	"\x12discarded_failures\x18\x03 \x01(\x04R\x11discardedFailures\x12'\n" +
+	"\x0fdiscarded_names\x18\x04 \x03(\tR\x0ediscardedNames\x12\x12\n" +
+	"\x04kept\x18\x05 \x01(\x04R\x04kept\x12#\n" +
+	"\rkept_failures\x18\x06 \x01(\x04R\fkeptFailures\x12,\n" +
+	"\x12kept_failure_names\x18\a \x03(\tR\x10keptFailureNames\x12\x19\n" +
+	"\bnew_keys\x18\b \x01(\bR\anewKeys\x12\x1a\n" +
+	"\breopened\x18\t \x01(\x04R\breopened\x12;\n" +
+	"\tquestions\x18\n" +
+	" \x03(\v2\x1d.holdfast.v1.ReopenedQuestionR\tquestions\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"D\n" +
+	"\x10ReopenedQuestion\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tapprovers\x18\x02 \x03(\tR\tapprovers\"\x99\x01\n" +
 	"\x16ContinueProcessRequest\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12+\n" +
@@ -670,40 +941,46 @@ func file_holdfast_v1_registry_lives_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_lives_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_lives_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_holdfast_v1_registry_lives_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_holdfast_v1_registry_lives_proto_goTypes = []any{
 	(*Continuation)(nil),                 // 0: holdfast.v1.Continuation
-	(*ContinuePreview)(nil),              // 1: holdfast.v1.ContinuePreview
-	(*ContinueProcessRequest)(nil),       // 2: holdfast.v1.ContinueProcessRequest
-	(*ContinueProcessResponse)(nil),      // 3: holdfast.v1.ContinueProcessResponse
-	(*PreviewContinueRequest)(nil),       // 4: holdfast.v1.PreviewContinueRequest
-	(*PreviewContinueResponse)(nil),      // 5: holdfast.v1.PreviewContinueResponse
-	(*EarlierEventsRequest)(nil),         // 6: holdfast.v1.EarlierEventsRequest
-	(*EarlierEventsResponse)(nil),        // 7: holdfast.v1.EarlierEventsResponse
-	(*CancelFailureHandlerRequest)(nil),  // 8: holdfast.v1.CancelFailureHandlerRequest
-	(*CancelFailureHandlerResponse)(nil), // 9: holdfast.v1.CancelFailureHandlerResponse
-	(*SessionStamp)(nil),                 // 10: holdfast.v1.SessionStamp
-	(*ProcessRecord)(nil),                // 11: holdfast.v1.ProcessRecord
-	(ReadLevel)(0),                       // 12: holdfast.v1.ReadLevel
-	(*PageRequest)(nil),                  // 13: holdfast.v1.PageRequest
-	(*ProcessEvent)(nil),                 // 14: holdfast.v1.ProcessEvent
+	(*Rerun)(nil),                        // 1: holdfast.v1.Rerun
+	(*ContinuePreview)(nil),              // 2: holdfast.v1.ContinuePreview
+	(*ContinuePlan)(nil),                 // 3: holdfast.v1.ContinuePlan
+	(*ReopenedQuestion)(nil),             // 4: holdfast.v1.ReopenedQuestion
+	(*ContinueProcessRequest)(nil),       // 5: holdfast.v1.ContinueProcessRequest
+	(*ContinueProcessResponse)(nil),      // 6: holdfast.v1.ContinueProcessResponse
+	(*PreviewContinueRequest)(nil),       // 7: holdfast.v1.PreviewContinueRequest
+	(*PreviewContinueResponse)(nil),      // 8: holdfast.v1.PreviewContinueResponse
+	(*EarlierEventsRequest)(nil),         // 9: holdfast.v1.EarlierEventsRequest
+	(*EarlierEventsResponse)(nil),        // 10: holdfast.v1.EarlierEventsResponse
+	(*CancelFailureHandlerRequest)(nil),  // 11: holdfast.v1.CancelFailureHandlerRequest
+	(*CancelFailureHandlerResponse)(nil), // 12: holdfast.v1.CancelFailureHandlerResponse
+	(*SessionStamp)(nil),                 // 13: holdfast.v1.SessionStamp
+	(*ProcessRecord)(nil),                // 14: holdfast.v1.ProcessRecord
+	(ReadLevel)(0),                       // 15: holdfast.v1.ReadLevel
+	(*PageRequest)(nil),                  // 16: holdfast.v1.PageRequest
+	(*ProcessEvent)(nil),                 // 17: holdfast.v1.ProcessEvent
 }
 var file_holdfast_v1_registry_lives_proto_depIdxs = []int32{
-	0,  // 0: holdfast.v1.ContinueProcessRequest.how:type_name -> holdfast.v1.Continuation
-	10, // 1: holdfast.v1.ContinueProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	11, // 2: holdfast.v1.ContinueProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	0,  // 3: holdfast.v1.PreviewContinueRequest.how:type_name -> holdfast.v1.Continuation
-	12, // 4: holdfast.v1.PreviewContinueRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	1,  // 5: holdfast.v1.PreviewContinueResponse.preview:type_name -> holdfast.v1.ContinuePreview
-	13, // 6: holdfast.v1.EarlierEventsRequest.page:type_name -> holdfast.v1.PageRequest
-	12, // 7: holdfast.v1.EarlierEventsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	14, // 8: holdfast.v1.EarlierEventsResponse.events:type_name -> holdfast.v1.ProcessEvent
-	10, // 9: holdfast.v1.CancelFailureHandlerRequest.session:type_name -> holdfast.v1.SessionStamp
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	1,  // 0: holdfast.v1.Continuation.rerun:type_name -> holdfast.v1.Rerun
+	3,  // 1: holdfast.v1.ContinuePreview.plan:type_name -> holdfast.v1.ContinuePlan
+	4,  // 2: holdfast.v1.ContinuePlan.questions:type_name -> holdfast.v1.ReopenedQuestion
+	0,  // 3: holdfast.v1.ContinueProcessRequest.how:type_name -> holdfast.v1.Continuation
+	13, // 4: holdfast.v1.ContinueProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	14, // 5: holdfast.v1.ContinueProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	0,  // 6: holdfast.v1.PreviewContinueRequest.how:type_name -> holdfast.v1.Continuation
+	15, // 7: holdfast.v1.PreviewContinueRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	2,  // 8: holdfast.v1.PreviewContinueResponse.preview:type_name -> holdfast.v1.ContinuePreview
+	16, // 9: holdfast.v1.EarlierEventsRequest.page:type_name -> holdfast.v1.PageRequest
+	15, // 10: holdfast.v1.EarlierEventsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	17, // 11: holdfast.v1.EarlierEventsResponse.events:type_name -> holdfast.v1.ProcessEvent
+	13, // 12: holdfast.v1.CancelFailureHandlerRequest.session:type_name -> holdfast.v1.SessionStamp
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_lives_proto_init() }
@@ -720,7 +997,7 @@ func file_holdfast_v1_registry_lives_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_lives_proto_rawDesc), len(file_holdfast_v1_registry_lives_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

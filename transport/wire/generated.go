@@ -670,6 +670,7 @@ func fillBulkSpec(out *pb.BulkSpec, in *registry.BulkSpec) {
 	out.IncludeOnce = in.IncludeOnce
 	out.Reason = in.Reason
 	out.OverMs = in.OverMs
+	out.Rerun = pointer(in.Rerun, rerunToPB)
 }
 
 func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
@@ -683,6 +684,7 @@ func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
 		IncludeOnce: m.IncludeOnce,
 		Reason:      m.Reason,
 		OverMs:      m.OverMs,
+		Rerun:       optional(d, m.Rerun, "rerun", (*decoder).rerun),
 	}
 }
 
@@ -861,6 +863,7 @@ func fillContinuation(out *pb.Continuation, in *registry.Continuation) {
 	out.From = in.From
 	out.IncludeOnce = in.IncludeOnce
 	out.Reason = in.Reason
+	out.Rerun = pointer(in.Rerun, rerunToPB)
 }
 
 func (d *decoder) continuation(m *pb.Continuation) registry.Continuation {
@@ -872,6 +875,52 @@ func (d *decoder) continuation(m *pb.Continuation) registry.Continuation {
 		From:        m.From,
 		IncludeOnce: m.IncludeOnce,
 		Reason:      m.Reason,
+		Rerun:       optional(d, m.Rerun, "rerun", (*decoder).rerun),
+	}
+}
+
+func ContinuePlanToPB(in registry.ContinuePlan) *pb.ContinuePlan { return continuePlanToPB(&in) }
+
+func ContinuePlanFromPB(m *pb.ContinuePlan) (registry.ContinuePlan, error) {
+	return decode(m, "continuePlan", (*decoder).continuePlan)
+}
+
+func continuePlanToPB(in *registry.ContinuePlan) *pb.ContinuePlan {
+	out := new(pb.ContinuePlan)
+	fillContinuePlan(out, in)
+	return out
+}
+
+func fillContinuePlan(out *pb.ContinuePlan, in *registry.ContinuePlan) {
+	out.Discarded = in.Discarded
+	out.DiscardedFinished = in.DiscardedFinished
+	out.DiscardedFailures = in.DiscardedFailures
+	out.DiscardedNames = in.DiscardedNames
+	out.Kept = in.Kept
+	out.KeptFailures = in.KeptFailures
+	out.KeptFailureNames = in.KeptFailureNames
+	out.NewKeys = in.NewKeys
+	out.Reopened = in.Reopened
+	out.Questions = rows(in.Questions, fillReopenedQuestion)
+	out.Warnings = in.Warnings
+}
+
+func (d *decoder) continuePlan(m *pb.ContinuePlan) registry.ContinuePlan {
+	if m == nil {
+		return registry.ContinuePlan{}
+	}
+	return registry.ContinuePlan{
+		Discarded:         m.Discarded,
+		DiscardedFinished: m.DiscardedFinished,
+		DiscardedFailures: m.DiscardedFailures,
+		DiscardedNames:    m.DiscardedNames,
+		Kept:              m.Kept,
+		KeptFailures:      m.KeptFailures,
+		KeptFailureNames:  m.KeptFailureNames,
+		NewKeys:           m.NewKeys,
+		Reopened:          m.Reopened,
+		Questions:         list(d, m.Questions, "questions", (*decoder).reopenedQuestion),
+		Warnings:          m.Warnings,
 	}
 }
 
@@ -897,6 +946,7 @@ func fillContinuePreview(out *pb.ContinuePreview, in *registry.ContinuePreview) 
 	out.Handled = in.Handled
 	out.HandledBy = in.HandledBy
 	out.NotBeforeMs = in.NotBeforeMs
+	out.Plan = pointer(in.Plan, continuePlanToPB)
 }
 
 func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePreview {
@@ -911,6 +961,7 @@ func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePrevie
 		Handled:     m.Handled,
 		HandledBy:   m.HandledBy,
 		NotBeforeMs: m.NotBeforeMs,
+		Plan:        optional(d, m.Plan, "plan", (*decoder).continuePlan),
 	}
 }
 
@@ -3781,6 +3832,35 @@ func (d *decoder) refusedEnd(m *pb.RefusedEnd) registry.RefusedEnd {
 	}
 }
 
+func ReopenedQuestionToPB(in registry.ReopenedQuestion) *pb.ReopenedQuestion {
+	return reopenedQuestionToPB(&in)
+}
+
+func ReopenedQuestionFromPB(m *pb.ReopenedQuestion) (registry.ReopenedQuestion, error) {
+	return decode(m, "reopenedQuestion", (*decoder).reopenedQuestion)
+}
+
+func reopenedQuestionToPB(in *registry.ReopenedQuestion) *pb.ReopenedQuestion {
+	out := new(pb.ReopenedQuestion)
+	fillReopenedQuestion(out, in)
+	return out
+}
+
+func fillReopenedQuestion(out *pb.ReopenedQuestion, in *registry.ReopenedQuestion) {
+	out.Name = in.Name
+	out.Approvers = in.Approvers
+}
+
+func (d *decoder) reopenedQuestion(m *pb.ReopenedQuestion) registry.ReopenedQuestion {
+	if m == nil {
+		return registry.ReopenedQuestion{}
+	}
+	return registry.ReopenedQuestion{
+		Name:      m.Name,
+		Approvers: m.Approvers,
+	}
+}
+
 func ReplayToPB(in registry.Replay) *pb.Replay { return replayToPB(&in) }
 
 func ReplayFromPB(m *pb.Replay) (registry.Replay, error) {
@@ -3803,6 +3883,29 @@ func (d *decoder) replay(m *pb.Replay) registry.Replay {
 	}
 	return registry.Replay{
 		Key: m.Key,
+	}
+}
+
+func RerunToPB(in registry.Rerun) *pb.Rerun { return rerunToPB(&in) }
+
+func RerunFromPB(m *pb.Rerun) (registry.Rerun, error) { return decode(m, "rerun", (*decoder).rerun) }
+
+func rerunToPB(in *registry.Rerun) *pb.Rerun {
+	out := new(pb.Rerun)
+	fillRerun(out, in)
+	return out
+}
+
+func fillRerun(out *pb.Rerun, in *registry.Rerun) {
+	out.Names = in.Names
+}
+
+func (d *decoder) rerun(m *pb.Rerun) registry.Rerun {
+	if m == nil {
+		return registry.Rerun{}
+	}
+	return registry.Rerun{
+		Names: m.Names,
 	}
 }
 

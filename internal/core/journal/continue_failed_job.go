@@ -11,7 +11,7 @@ import (
 
 // FromEnd is the value of [registry.Continuation.From] that keeps every result, and reruns the
 // recorded causes even if the handler ran steps after them.
-const FromEnd = reservedPrefix + "end"
+const FromEnd = rules.FromEnd
 
 // causesForm is the raw output of a job that failed because of recorded failures.
 type causesForm struct {
@@ -32,6 +32,8 @@ func RawCauses(causes []Path, maps ...Path) registry.JSON {
 type Plan struct {
 	// NoSuchStep reports that the journal has nothing by the name in From.
 	NoSuchStep bool
+	// RerunProblem is set if the calls in Rerun cannot run again.
+	RerunProblem *RerunProblem
 	// Unsafe is set if a plain continue might repeat or lose an effect.
 	Unsafe *Unsafe
 	// Tolerated is set instead if the job has no version and only causes began after a cause. Release
@@ -57,6 +59,7 @@ type Plan struct {
 
 	events    []plannedEvent
 	versioned bool
+	workflow  bool
 	// stoppedAt is the sequence of the request with which the job was canceled for its parent, or 0.
 	stoppedAt uint64
 }
@@ -80,6 +83,8 @@ type Unsafe struct {
 	// way, or empty if the verdict has more than [MaxWithdrawn] entries.
 	Workflow bool
 	Obstacle string
+	// Handled names the failures of a workflow that are not in its verdict.
+	Handled []string
 }
 
 type plannedEvent struct {
@@ -93,11 +98,23 @@ type plannedEvent struct {
 	late bool
 	// afterCut marks an event of a workflow whose turn is discarded.
 	afterCut bool
+	// matched marks an outcome that a name in Rerun matches.
+	matched bool
+	// inherited marks an event of a workflow that the previous continue has kept.
+	inherited bool
+	// lostToCall marks an interruption that the outcome of another call has caused.
+	lostToCall bool
+	// turn is that in which a workflow got the outcome, or gave up the call. It is 0 if there is none.
+	turn int
 }
 
 // Continue plans the next generation of a finished job.
 func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessRecord, how registry.Continuation, nowMs uint64, children Children) *Plan {
-	p := &Plan{versioned: job.Runs.HandlerVersion > 0}
+	p := &Plan{versioned: job.Runs.HandlerVersion > 0, workflow: job.Runs.Workflow != ""}
+	if how.Rerun != nil && !p.workflow {
+		p.RerunProblem = &RerunProblem{PlainJob: true}
+		return p
+	}
 	named := false
 	for event := range events {
 		if request := job.Runs.Cancellation; request != nil && request.ByParent && event.EventType == registry.EventCancelRequested && p.stoppedAt == 0 {
@@ -113,9 +130,9 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		named = named || e.named()
 		p.events = append(p.events, plannedEvent{ProcessEvent: event, Entry: e})
 	}
-	if job.Runs.Workflow != "" && !how.Restart {
+	if p.workflow && !how.Restart {
 		workflow := newWorkflowPlan(p, LastContinue(job))
-		workflow.discard(causesOf(job.Status.AwaitOutput).Verdict, how.From, children)
+		workflow.discard(causesOf(job.Status.AwaitOutput).Verdict, how, children)
 		p.resetUnfinished(nowMs)
 		p.sortSpawned()
 		p.IntactTrace = workflow.countIntact()

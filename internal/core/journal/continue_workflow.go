@@ -81,37 +81,45 @@ func newWorkflowPlan(plan *Plan, previous registry.PastLife) workflowPlan {
 	p := workflowPlan{Plan: plan, journal: New(), previous: previous}
 	outcomes := make(map[Path]*plannedEvent)
 	for i := range p.events {
-		e := p.events[i].Entry
+		event, e := &p.events[i], p.events[i].Entry
 		p.journal.Add(e)
 		if p.journal.Outcome(e.Path) == e {
-			outcomes[e.Path] = &p.events[i]
+			outcomes[e.Path] = event
 		}
 		for _, path := range e.Inputs {
 			p.inputs = append(p.inputs, plannedInput{outcome: outcomes[path], write: i})
+			if outcome := outcomes[path]; outcome != nil && outcome.turn == 0 {
+				outcome.turn = len(p.inputs)
+			}
+		}
+		event.inherited = event.Sequence <= previous.KeptEvents
+		if e.Kind == KindInterrupted && e.Turn > 0 && e.Turn <= uint64(len(p.inputs)) {
+			winner := p.inputs[e.Turn-1].outcome
+			event.turn = int(e.Turn)
+			event.lostToCall = winner == nil || !winner.Entry.unnamedInput()
 		}
 	}
 	return p
 }
 
-// discard marks what a continue from the given point, which may be empty, does not keep.
-func (p workflowPlan) discard(v verdict, from string, children Children) {
+// discard marks what a continue does not keep.
+func (p workflowPlan) discard(v verdict, how registry.Continuation, children Children) {
 	cause := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return v.discards(input.outcome) })
-	if cause >= 0 && v.Obstacle != "" {
-		// Nothing shows that a replay spawns these children again, so they may be compensations.
-		for i := p.inputs[cause].write; i < len(p.events); i++ {
-			p.events[i].late = p.events[i].Entry.Kind == KindSpawn
-		}
+	if v.Obstacle != "" {
+		p.markSpawnsAfter(cause)
 	}
-	switch from {
-	case "":
+	switch from := how.From; {
+	case how.Rerun != nil:
+		p.RerunProblem = p.rerun(how.Rerun.Names, v)
+	case from == "":
 		p.discardIf(v.discards)
 		if v.Obstacle != "" || v.Truncated {
-			p.Unsafe = &Unsafe{Workflow: true, Obstacle: v.Obstacle.String()}
+			p.Unsafe = &Unsafe{Workflow: true, Obstacle: v.Obstacle.String(), Handled: p.KeptFailures()}
 			if cause >= 0 {
 				p.Unsafe.Failure = p.inputs[cause].outcome.label()
 			}
 		}
-	case FromEnd:
+	case from == FromEnd:
 		p.discardIf(v.discards)
 		if cause >= 0 {
 			p.cut(cause, reusable)
@@ -124,6 +132,17 @@ func (p workflowPlan) discard(v verdict, from string, children Children) {
 		p.discardFrom(from, v, resumesChild)
 	}
 	p.discardLastCalls()
+}
+
+// markSpawnsAfter marks the children after the input at an index, unless that is -1. Nothing shows that a
+// replay spawns them again, so they may be compensations.
+func (p workflowPlan) markSpawnsAfter(input int) {
+	if input < 0 {
+		return
+	}
+	for i := p.inputs[input].write; i < len(p.events); i++ {
+		p.events[i].late = p.events[i].Entry.Kind == KindSpawn
+	}
 }
 
 func (p workflowPlan) discardIf(unwanted func(*plannedEvent) bool) {
@@ -148,7 +167,7 @@ func reusable(e *Entry) bool {
 // its write belong to earlier turns.
 func (p workflowPlan) cut(first int, survives func(*Entry) bool) {
 	write := p.inputs[first].write
-	keptTurns := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write == write })
+	keptTurns := p.turnsBeforeWrite(first)
 	for i := keptTurns; i < len(p.inputs); i++ {
 		// The earlier inputs of the write become pending, which takes a name.
 		outcome := p.inputs[i].outcome
@@ -163,6 +182,11 @@ func (p workflowPlan) cut(first int, survives func(*Entry) bool) {
 		event.afterCut = event.Sequence >= p.events[write].Sequence
 		return event.afterCut && !survives(event.Entry)
 	})
+}
+
+// turnsBeforeWrite counts the inputs before the write that lists the one at an index.
+func (p workflowPlan) turnsBeforeWrite(index int) int {
+	return slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write == p.inputs[index].write })
 }
 
 // discardFrom cuts the journal at a call or scope, and makes that start over.
@@ -181,10 +205,10 @@ func (p workflowPlan) discardFrom(name string, v verdict, resumesChild bool) {
 	case named >= 0: // the workflow has not seen the call's outcome, so no input depends on it
 		first = p.stoppingInput(v, start)
 		pending = pending[named:]
-		if pending[0].Sequence <= p.previous.KeptEvents {
+		if pending[0].inherited {
 			// Other branches have got these results since the repair that kept the named one.
 			pending = slices.DeleteFunc(pending, func(event *plannedEvent) bool {
-				return event.Sequence > p.previous.KeptEvents && event.Entry.Kind == KindResult
+				return !event.inherited && event.Entry.Kind == KindResult
 			})
 		}
 	default: // the call is still open, so the cut is where it began
@@ -262,21 +286,22 @@ func (p workflowPlan) stoppingInput(v verdict, start int) int {
 	return timeout
 }
 
-// pendingOutcomes returns the outcomes of steps that are no inputs. They may be left from turns that an
+// pendingOutcomes returns the outcomes of calls that are no inputs. They may be left from turns that an
 // earlier continue has cut off.
 func (p workflowPlan) pendingOutcomes() (pending []*plannedEvent) {
-	listed := make(map[*plannedEvent]bool)
-	for _, input := range p.inputs {
-		listed[input.outcome] = true
-	}
 	for i := range p.events {
 		event, e := &p.events[i], p.events[i].Entry
-		sendsQuestion := p.journal.Round(e.Path.Parent(), 1) != nil
-		if !listed[event] && (e.Kind == KindFailure || e.Kind == KindResult && !e.HasDefaults() && !sendsQuestion) {
+		if p.journal.Outcome(e.Path) == e && event.pending() && e.Kind != KindVersion && !p.servesAnotherCall(e) {
 			pending = append(pending, event)
 		}
 	}
 	return pending
+}
+
+// servesAnotherCall reports whether the entry is a result that never becomes an input: generated defaults,
+// or the sending of a question.
+func (p workflowPlan) servesAnotherCall(e *Entry) bool {
+	return e.HasDefaults() || e.Kind == KindResult && p.journal.Round(e.Path.Parent(), 1) != nil
 }
 
 // discardCalls discards the calls at or inside a name, with the signals and answers that they have

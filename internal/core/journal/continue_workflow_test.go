@@ -30,7 +30,11 @@ func workflowEntries(text string) (entries []Entry) {
 		case KindReceived:
 			e.Signal, e.Ordinal = words[1], 1
 		case KindClosing:
-			e = *Closing(7, null, 1)
+			answer := null
+			if e.Path == "unanswered" {
+				answer = nil
+			}
+			e = *Closing(7, answer, 1)
 		case KindAnswered:
 			e.Question = 7
 		case KindSpawn:
@@ -51,8 +55,20 @@ func endedWorkflow(obstacle string, discard ...uint64) *registry.ProcessRecord {
 	return job
 }
 
+// markedJournal reads a journal in which "!" marks the entries of the verdict, and "-" the others that are
+// discarded.
+func markedJournal(text string) (entries []Entry, verdict, kept []uint64) {
+	for i, line := range strings.Split(text, "; ") {
+		if line[0] == '!' {
+			verdict = append(verdict, uint64(i+1))
+		} else if line[0] != '-' {
+			kept = append(kept, uint64(i+1))
+		}
+	}
+	return workflowEntries(strings.NewReplacer("!", "", "-", "").Replace(text)), verdict, kept
+}
+
 func TestContinueWorkflow_Discards(t *testing.T) {
-	// "!" marks the entries of the verdict, and "-" the others that are discarded.
 	for name, c := range map[string]struct{ from, journal string }{
 		"the verdict and the last calls": {"", "turns; -retry a; !failure a; result b; turns a b; !interrupted c 1; -turns"},
 		"no handled failure":             {"", "retry a; failure a; turns a; !canceled work.cancel/2; turns work.cancel/2"},
@@ -64,6 +80,8 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 		"a pending result alone":         {"r", "result b; -result r; result a; turns a; turns b"},
 		"a retried, pending result":      {"r", "-retry r; turns; result b; -result r; result a; turns a; turns b"},
 		"a pending result's scope":       {"s", "result b; version s/v; -result s/r; result a; turns a; turns b"},
+		"a pending wait":                 {"s", "-listen s; -signal s; -received s; -result later; result a; turns a"},
+		"other pending waits":            {"a", "listen s; signal s; -received s; spawn c; -joined c; -result a; -turns a"},
 		"an open question":               {"q", "-question q; -result q/send; -turns; -result a; -turns a"},
 		"only later pending results":     {"r", "result earlier; -result r; -result later; result a; turns a"},
 		"pending, then canceled":         {"r", "-result r; result a; turns a; -canceled work.cancel/2; -turns work.cancel/2"},
@@ -79,15 +97,7 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 		"only a child's failure":         {"c", "spawn c; -failure c; -turns c"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var verdict, want []uint64
-			for i, line := range strings.Split(c.journal, "; ") {
-				if line[0] == '!' {
-					verdict = append(verdict, uint64(i+1))
-				} else if line[0] != '-' {
-					want = append(want, uint64(i+1))
-				}
-			}
-			entries := workflowEntries(strings.NewReplacer("!", "", "-", "").Replace(c.journal))
+			entries, verdict, want := markedJournal(c.journal)
 			p := planOf(t, endedWorkflow("", verdict...), registry.Continuation{From: c.from}, entries...)
 			if got := keptSequences(p); !slices.Equal(got, want) || p.Unsafe != nil {
 				t.Errorf("kept %v, want %v; unsafe: %v", got, want, p.Unsafe)

@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// FromEnd is the value of [registry.Continuation.From] that keeps every result.
+const FromEnd = "work.end"
+
 // ValidateReason checks the reason that an operator gives for a repair.
 func ValidateReason(reason string) error {
 	return validateText("reason", reason, registry.MaxReasonBytes)
@@ -19,12 +22,48 @@ func ValidateContinuation(how registry.Continuation) error {
 	if how.Restart && how.From != "" {
 		return invalid("from", "a restart always begins at the first step: omit from, or use continue")
 	}
-	return cmp.Or(ValidateString("from", how.From), ValidateReason(how.Reason))
+	return cmp.Or(ValidateString("from", how.From), ValidateReason(how.Reason), validateRerun(how))
+}
+
+func validateRerun(how registry.Continuation) error {
+	switch {
+	case how.Rerun == nil:
+		return nil
+	case how.Restart || how.From != "" && how.From != FromEnd:
+		return invalid("rerun", "rerun keeps the results that restart and from would discard: use only one of them")
+	case len(how.Rerun.Names) == 0:
+		return invalid("rerun", "rerun has no names: name a call, or omit it")
+	case len(how.Rerun.Names) > registry.MaxRerunNames:
+		return tooLarge("rerun", "names", registry.MaxRerunNames, len(how.Rerun.Names))
+	}
+	for _, name := range how.Rerun.Names {
+		if err := validateName("rerun", name, registry.MaxReplayKeyBytes); err != nil {
+			return err
+		}
+		if strings.Trim(name, "*") == "" {
+			return invalid("rerun", "%q matches every failure, even those that a fallback has replaced: name the calls, as in 'pay *'", name)
+		}
+	}
+	return nil
+}
+
+// QuoteNames lists the first names of calls for a message, and counts the others.
+func QuoteNames(names []string) string {
+	const maxQuoted = 5
+	var quoted []string
+	for _, name := range names[:min(len(names), maxQuoted)] {
+		quoted = append(quoted, fmt.Sprintf("%q", name))
+	}
+	text := strings.Join(quoted, ", ")
+	if len(names) > maxQuoted {
+		text += fmt.Sprintf(" and %d more", len(names)-maxQuoted)
+	}
+	return cmp.Or(text, "none")
 }
 
 // ContinuationOf returns the options with which a bulk operation continues each process.
 func ContinuationOf(spec registry.BulkSpec) registry.Continuation {
-	return registry.Continuation{Restart: spec.Action == registry.BulkRestart, From: spec.From, IncludeOnce: spec.IncludeOnce, Reason: spec.Reason}
+	return registry.Continuation{Restart: spec.Action == registry.BulkRestart, From: spec.From, Rerun: spec.Rerun, IncludeOnce: spec.IncludeOnce, Reason: spec.Reason}
 }
 
 // ValidateBulk checks the spec of a bulk operation. Spec A33.
@@ -43,8 +82,8 @@ func ValidateBulk(spec registry.BulkSpec) error {
 		return invalid("filter.status", "%s applies only to failed, cancelled or abandoned processes, but the filter selects %s ones", spec.Action, f.Status)
 	case !continues && (ofEnded || f.EndedSinceMs > 0 || f.EndedUntilMs > 0):
 		return invalid("filter.status", "%s applies only to unfinished processes, but the filter selects finished ones", spec.Action)
-	case !continues && (spec.From != "" || spec.IncludeOnce):
-		return invalid("action", "from and include_once do not apply to %s: omit them", spec.Action)
+	case !continues && (spec.From != "" || spec.Rerun != nil || spec.IncludeOnce):
+		return invalid("action", "from, rerun and include_once do not apply to %s: omit them", spec.Action)
 	case DescribeBulk(registry.BulkSpec{Filter: f}) == "":
 		return invalid("filter", "the filter is empty, and would %s all processes: name a kind, a label, a code or a time", spec.Action)
 	}
@@ -82,6 +121,9 @@ func DescribeBulk(spec registry.BulkSpec) string {
 	addTime("ended since", f.EndedSinceMs)
 	addTime("ended before", f.EndedUntilMs)
 	add(spec.From != "", "from step %s", spec.From)
+	if spec.Rerun != nil {
+		add(true, "rerun %s", QuoteNames(spec.Rerun.Names))
+	}
 	add(spec.IncludeOnce, "with jobs that start once")
 	add(spec.OverMs > 0, "spread over %v", time.Duration(spec.OverMs)*time.Millisecond)
 	return strings.Join(parts, ", ")

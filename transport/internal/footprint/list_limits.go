@@ -73,6 +73,7 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.QuestionFilter.labels":             {registry.MaxLabels, registry.CodeTooLarge},
 	"holdfast.v1.RaiseBudgetRequest.add":            {registry.MaxUnits, registry.CodeTooLarge},
 	"holdfast.v1.ReportWorkerRequest.kinds":         {registry.MaxClaimKinds, registry.CodeTooLarge},
+	"holdfast.v1.Rerun.names":                       {registry.MaxRerunNames, registry.CodeTooLarge},
 	"holdfast.v1.ScheduleJobsRequest.schedules":     {rules.MaxDeclared, registry.CodeTooLarge},
 	"holdfast.v1.ScheduleSpec.jobs":                 {registry.MaxScheduledJobs, registry.CodeTooLarge},
 	"holdfast.v1.Selector.Template.fields":          {registry.MaxSelectorsPerEventType, registry.CodeTooLarge},

@@ -1,0 +1,124 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func rerunOf(names ...string) registry.Continuation {
+	return registry.Continuation{Rerun: &registry.Rerun{Names: names}}
+}
+
+func failureAt(path journal.Path, child string) journal.Entry {
+	return journal.Entry{Kind: journal.KindFailure, Path: path, Child: child, Error: &journal.Error{Code: "down"}}
+}
+
+// failWorkflow adds a workflow that gets these outcomes, and then fails without a verdict.
+func (f family) failWorkflow(id string, outcomes ...journal.Entry) {
+	f.Helper()
+	f.add(id, "flow", "", nil)
+	claimed, err := f.ClaimNext(f.Context(), registry.ClaimNextRequest{
+		Owner: registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1"}, TTLMs: 1000, Limit: 1, Start: true,
+		Kinds: []string{"flow"}, Workflows: []registry.WorkflowHandler{{Kind: "flow", Language: "go", Version: 1}},
+	})
+	f.must(nil, err)
+	for i, outcome := range outcomes {
+		if outcome.Child != "" {
+			f.add(outcome.Child, "leaf", id, &registry.ParentLink{Name: outcome.Path.String()})
+			f.record(id, journal.Entry{Kind: journal.KindSpawn, Path: outcome.Path, Child: outcome.Child})
+			f.fail(outcome.Child)
+		}
+		f.record(id, outcome)
+		turns := journal.WorkflowFields{Write: uint64(i + 1), Inputs: []journal.Path{outcome.Path}}
+		f.record(id, journal.Entry{Kind: journal.KindTurns, WorkflowFields: turns})
+	}
+	f.must(nil, f.CompleteProcessLease(f.Context(), registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: claimed[0].Lease.LeaseToken}))
+	f.fail(id)
+}
+
+func TestRerun_Rejections(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
+	f.add("plain", "plain", "", nil)
+	f.fail("plain")
+	f.failWorkflow("flow", journal.Entry{Kind: journal.KindResult, Path: "pay 1", Value: registry.JSON("1")},
+		failureAt("pay 2", ""), journal.Entry{Kind: journal.KindFired, Path: "work.timeout/t"})
+	for _, c := range []struct {
+		id   string
+		how  registry.Continuation
+		want string
+	}{
+		{"plain", rerunOf("pay"), "is not a workflow"},
+		{"flow", rerunOf("pya 2"), `Recorded failures: "pay 2"`},
+		{"flow", rerunOf("pay 1"), "Use --from 'pay 1'"},
+		{"flow", rerunOf("pay 2"), "add --rerun work.timeout/t"},
+		{"flow", rerunOf("**"), "matches every failure"},
+		{"flow", rerunOf(), "has no names"},
+		{"flow", rerunOf(""), "must not be empty"},
+		{"flow", rerunOf(slices.Repeat([]string{"a"}, registry.MaxRerunNames+1)...), "over the limit"},
+		{"flow", registry.Continuation{Rerun: rerunOf("a").Rerun, From: "a"}, "only one of them"},
+		{"flow", registry.Continuation{Rerun: rerunOf("a").Rerun, Restart: true}, "only one of them"},
+	} {
+		if _, err := f.ContinueProcess(t.Context(), c.id, c.how); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("got %v, want %q", err, c.want)
+		}
+	}
+	record, err := f.ContinueProcess(t.Context(), "flow", rerunOf("pay 2", "work.timeout/t"))
+	f.must(nil, err)
+	if past := record.PastLives[0]; past.KeptEvents != 2 || past.Epoch != past.Life {
+		t.Errorf("the advice has not kept the first payment and the keys: %+v", past)
+	}
+	if _, err := f.ContinueProcess(t.Context(), "flow", rerunOf("pay 2")); !strings.Contains(fmt.Sprint(err), "cancel --force") {
+		t.Errorf("for an unfinished job: %v", err)
+	}
+}
+
+func TestPreviewContinue_NewKeysWithoutEntries(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+	f.failWorkflow("flow")
+	for _, how := range []registry.Continuation{{}, {From: journal.FromEnd}, {Restart: true}} {
+		preview, err := f.PreviewContinue(t.Context(), "flow", how)
+		f.must(nil, err)
+		if preview.Plan.NewKeys != how.Restart {
+			t.Errorf("%+v: got %+v", how, preview.Plan)
+		}
+	}
+}
+
+func TestRerun_ContinuesOnlyNamedChildren(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
+	f.failWorkflow("flow", failureAt("pay 1", "a"), failureAt("card", "b"), failureAt("pay 2", "c"))
+	preview, err := f.PreviewContinue(t.Context(), "flow", rerunOf("pay *"))
+	f.must(nil, err)
+	if got := fmt.Sprint(preview.ChildIDs, preview.Handled, preview.Plan.KeptFailureNames); got != "[a c] [b] [card]" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestRerun_InBulk(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 6})
+	f.failWorkflow("a", failureAt("pay 1", ""), failureAt("card", ""))
+	f.failWorkflow("b", failureAt("card", ""))
+	bulk, err := f.StartBulk(t.Context(), registry.BulkSpec{
+		Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "flow"}, Rerun: rerunOf("pay *").Rerun,
+	})
+	for next := time.Duration(0); next == 0 && err == nil; {
+		next, err = f.RunBulks(t.Context())
+	}
+	f.must(nil, err)
+	bulk, err = f.GetBulk(t.Context(), bulk.ID)
+	f.must(nil, err)
+	if fmt.Sprint(bulk.Done, bulk.Refused) != "1 [{no_such_step 1}]" || !strings.Contains(bulk.Description, `rerun "pay *"`) {
+		t.Errorf("got %+v", bulk)
+	}
+	if kept := journal.LastContinue(f.log.machine.Process("a")).KeptEvents; kept != 1 {
+		t.Errorf("%d events are kept, want only the other failure", kept)
+	}
+}
