@@ -185,12 +185,13 @@ func (h *workflowHost) runMap(ctx context.Context, name string, count, limit int
 		return err
 	}
 	calls := make([]mapCall, count)
+	items := make([]any, count)
 	for i := range calls { // now, because another branch may change the items
 		calls[i] = itemAt(i)
+		items[i] = calls[i].item
 	}
 	outer := Scope(ctx, name)
-	errs := w.Map(ctx, count, limit, func(i int) error {
-		w.SetItem(calls[i].item)
+	errs := w.Map(ctx, items, limit, func(i int) error {
 		return calls[i].run(Scope(outer, strconv.Itoa(i)))
 	})
 	all := errors.Join(errs...)

@@ -52,4 +52,7 @@ type WorkflowFields struct {
 	Turn uint64 `json:"turn,omitempty"`
 	// Digest identifies the arguments of a step or child, and the version of the worker.
 	Digest string `json:"digest,omitempty"`
+	// Items identifies the structs among the items of the Go maps around a step or child. It is no part
+	// of Digest, where workers of 0.5.0 would stop at any difference.
+	Items string `json:"items,omitempty"`
 }

@@ -112,7 +112,7 @@ func (w *Workflow) Record(c *Call, start journal.Write) {
 		}
 		w.newChildren++
 	}
-	start.Entry.Digest = w.attempt.digestOf(c)
+	w.attempt.addDigests(start.Entry, c)
 	w.records = append(w.records, start)
 }
 

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // An item of a map that has failed has freed its slot for later items. So when a continue withdraws that
@@ -15,6 +18,8 @@ type item struct {
 	slots *slots
 	// digest identifies its value and those of the items around it.
 	digest string
+	// structDigest identifies its own value, if that is a struct.
+	structDigest string
 	// withdrawnAt is the turn since which it lacks its slot, or 0.
 	withdrawnAt, resumedMs uint64
 	hasSlot                bool
@@ -28,15 +33,19 @@ type slots struct {
 	held, queued []*item
 	// start begins the next item, and returns false if there is none.
 	start func(*item) bool
+	// structDigests has those of all items, even of those that have not started.
+	structDigests map[string]bool
 }
 
-// Map runs count items, each when it has a slot, and returns their errors. Items that ctx has kept
+// Map runs an item for each value when it has a slot, and returns their errors. Items that ctx has kept
 // from starting count as one more error.
-func (w *Workflow) Map(ctx context.Context, count, limit int, fn func(index int) error) []error {
+func (w *Workflow) Map(ctx context.Context, values []any, limit int, fn func(index int) error) []error {
+	count := len(values)
+	digests := digestStructs(values)
 	errs := make([]error, count)
 	all := new(Future)
 	started, unfinished := 0, 0
-	s := &slots{workflow: w, outer: w.current.item, limit: limit}
+	s := &slots{workflow: w, outer: w.current.item, limit: limit, structDigests: setOf(digests)}
 	s.start = func(it *item) bool {
 		if started == count || ctx.Err() != nil {
 			return false
@@ -44,7 +53,12 @@ func (w *Workflow) Map(ctx context.Context, count, limit int, fn func(index int)
 		index := started
 		started++
 		unfinished++
-		w.startBranch(it, func() error { return fn(index) }, func(err error) {
+		it.structDigest = digests[index]
+		run := func() error {
+			it.setDigest(values[index])
+			return fn(index)
+		}
+		w.startBranch(it, run, func(err error) {
 			errs[index] = err
 			w.warnOfFailedCleanup(ctx, err)
 			// Later items would record a path that the corrected code does not take.
@@ -71,10 +85,9 @@ func (w *Workflow) Map(ctx context.Context, count, limit int, fn func(index int)
 	return errs
 }
 
-// SetItem notes the value of the current item, so that a replay notices items in another order, such as the
+// setDigest notes the value of the item, so that a replay notices items in another order, such as the
 // keys of a map. Only strings, integers and UUIDs count: a deploy may add a field to a struct.
-func (w *Workflow) SetItem(value any) {
-	it := w.current.item
+func (it *item) setDigest(value any) {
 	if outer := it.slots.outer; outer != nil {
 		it.digest = outer.digest
 	}
@@ -84,6 +97,36 @@ func (w *Workflow) SetItem(value any) {
 	case v.CanInt(), v.CanUint(), v.Kind() == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8:
 		it.digest = Digest(fmt.Appendf(nil, "%s%d", it.digest, value))
 	}
+}
+
+// digestStructs returns a digest for each struct, and "" for other values.
+func digestStructs(values []any) []string {
+	digests := make([]string, len(values))
+	for i, value := range values {
+		if text := valuecheck.Identity(value); text != nil {
+			digests[i] = Digest(text)
+		}
+	}
+	return digests
+}
+
+// describeStructs joins the struct digests of the item and of those around it, for the journal.
+func (it *item) describeStructs() string {
+	if it == nil {
+		return ""
+	}
+	return strings.TrimSuffix(it.structDigest+"/"+it.slots.outer.describeStructs(), "/")
+}
+
+// displaces reports whether the item, or one around it, has the place of a recorded struct that is now
+// elsewhere in its map. Any other difference may come from a deploy that has changed the fields.
+func (it *item) displaces(recorded string) bool {
+	if it == nil {
+		return false
+	}
+	digest, outer, _ := strings.Cut(recorded, "/")
+	moved := digest != "" && digest != it.structDigest && it.slots.structDigests[digest]
+	return moved || it.slots.outer.displaces(outer)
 }
 
 func (it *item) isHeld() bool { return it != nil && (it.withdrawnAt > 0 || it.slots.outer.isHeld()) }

@@ -27,10 +27,10 @@ func (a *Attempt) rehearse(ctx context.Context, without []journal.Path) *replay 
 	return twin
 }
 
-func setOf(paths []journal.Path) map[journal.Path]bool {
-	set := make(map[journal.Path]bool, len(paths))
-	for _, path := range paths {
-		set[path] = true
+func setOf[T comparable](members []T) map[T]bool {
+	set := make(map[T]bool, len(members))
+	for _, member := range members {
+		set[member] = true
 	}
 	return set
 }
@@ -95,7 +95,8 @@ func (a *Attempt) tryWithout(ctx context.Context, inputs []journal.Path) *Verdic
 func (a *Attempt) obstacleIn(twin *replay) journal.Path {
 	for _, c := range a.live.made {
 		mayHaveBegun := c.Kind != journal.KindTimer && c.Kind != journal.KindListen && (c.recorded || a.Journal.Has(c.Path))
-		if again := twin.calls[c.Path]; mayHaveBegun && (again == nil || again.Digest != c.Digest) {
+		again := twin.calls[c.Path]
+		if mayHaveBegun && (again == nil || again.Digest != c.Digest || again.item.displaces(c.item.describeStructs())) {
 			return c.Path
 		}
 	}

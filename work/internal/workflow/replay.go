@@ -158,7 +158,7 @@ func (r *replay) compareOutcome(c *Call, outcome *journal.Entry, advice string) 
 }
 
 func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
-	if stored == nil || stored.Digest == "" || c.Digest == "" {
+	if stored == nil {
 		return
 	}
 	version, digests, _ := strings.Cut(stored.Digest, ":")
@@ -166,9 +166,12 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 	input, item, _ := strings.Cut(c.Digest, "/")
 	differ := func(a, b string) bool { return a != b && a != "" && b != "" }
 	switch {
-	case differ(storedItem, item): // under any version, one item would run twice and another never
+	case differ(storedItem, item), c.item.displaces(stored.Items): // under any version, one item would run twice and another never
 		r.diverge("%v was recorded for another item: keep the items of work.Map in one order, or restart the job", c)
 	case !differ(storedInput, input):
+		if differ(stored.Items, c.item.describeStructs()) && !r.rehearses {
+			r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values", c))
+		}
 	case version == fmt.Sprint(r.attempt.Version):
 		r.diverge("%v was recorded with another input: %s", c, advice)
 	case !r.rehearses:

@@ -165,7 +165,7 @@ func (a *Attempt) settle(run *Execution) *journal.Entry {
 	entry.Settlement = run.body.Settle()
 	entry.Run = run.permit.Run
 	if entry.Kind != journal.KindRetry {
-		entry.Digest = a.digestOf(run.call)
+		a.addDigests(entry, run.call)
 	}
 	run.call.run = nil
 	return entry

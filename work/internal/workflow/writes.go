@@ -132,9 +132,9 @@ func (a *Attempt) storeRuns(runs ...*Execution) error {
 	return a.write(records, inputs)
 }
 
-func (a *Attempt) digestOf(c *Call) string {
-	if c.Digest == "" {
-		return ""
+func (a *Attempt) addDigests(entry *journal.Entry, c *Call) {
+	entry.Items = c.item.describeStructs()
+	if c.Digest != "" {
+		entry.Digest = fmt.Sprintf("%d:%s", a.Version, c.Digest)
 	}
-	return fmt.Sprintf("%d:%s", a.Version, c.Digest)
 }

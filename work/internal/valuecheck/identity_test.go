@@ -1,0 +1,45 @@
+package valuecheck
+
+import (
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestIdentity(t *testing.T) {
+	type person struct {
+		Name   string
+		number int
+		Alias  *string
+		Next   *person
+		Month  time.Month
+		Share  float64
+		UUID   [2]byte
+		Cache  map[string]int
+	}
+	type client struct {
+		sync.Mutex
+		Requests int
+	}
+	cycle := &person{Name: "ann"}
+	cycle.Next = cycle
+	for name, test := range map[string]struct {
+		value any
+		want  string
+	}{
+		"struct":      {person{Name: "ann", number: 2}, `.Name="ann".number=10`},
+		"pointer":     {&person{number: 2, Alias: new("a")}, `.Alias="a"`},
+		"embedded":    {&struct{ person }{person{Name: "ann"}}, `.person.Name="ann"`},
+		"numbers":     {person{Month: time.March, Share: 1, UUID: [2]byte{1, 2}}, ".Month=11.Share=4503599627370496p-52.UUID=[1 10]"},
+		"cycle":       {cycle, `.Name="ann".Next.Name="ann"`},
+		"map":         {person{Cache: map[string]int{"a": 1}}, ""},
+		"lock":        {&client{Requests: 1}, ""},
+		"string":      {"ann", ""},
+		"nil":         {nil, ""},
+		"nil_pointer": {(*person)(nil), ""},
+	} {
+		if got := string(Identity(test.value)); got != test.want {
+			t.Errorf("%s: got %s, want %s", name, got, test.want)
+		}
+	}
+}

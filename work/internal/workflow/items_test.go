@@ -1,0 +1,80 @@
+package workflow_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+type person struct{ Name string }
+
+func forEach(body program, items ...any) program {
+	return func(ctx context.Context, f *flow) error {
+		return errOf(work.Map(ctx, f.run, "items", items, 1, func(ctx context.Context, _ any) (any, error) { return nil, body(ctx, f) }))
+	}
+}
+
+func TestMap_OverStructs(t *testing.T) {
+	type extended struct{ Name, Currency string }
+	ann, bob, eve := person{"ann"}, person{"bob"}, person{"eve"}
+	pay, child := step("pay", works), spawn("child", "works")
+	deploy := func(x *fixture, before, after program) (stop func()) {
+		stop = x.start(sequence(before, receive("go")))
+		x.awaitSuspension()
+		stop()
+		x.takeRuns()
+		x.signal("go", "")
+		return x.serve(sequence(after, receive("go")), work.HandlerVersion(2))
+	}
+
+	for name, test := range map[string]struct{ before, after program }{
+		"values":    {forEach(pay, ann, bob), forEach(pay, bob, ann)},
+		"pointers":  {forEach(pay, &ann, &bob), forEach(pay, &bob, &ann)},
+		"children":  {forEach(child, ann, bob), forEach(child, bob, ann)},
+		"inserted":  {forEach(pay, ann, bob), forEach(pay, ann, eve, bob)},
+		"new_field": {forEach(pay, ann, bob), forEach(pay, extended{Name: "bob"}, extended{Name: "ann"})},
+		"outer_map": {forEach(forEach(pay, 1), ann, bob), forEach(forEach(pay, 1), bob, ann)},
+		"inner_map": {forEach(forEach(pay, ann, bob), eve), forEach(forEach(pay, bob, ann), eve)},
+	} {
+		inBubble(t, "stops/"+name, func(x *fixture) {
+			stop := deploy(x, test.before, test.after)
+			x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item")
+			stop()
+			x.serve(sequence(test.before, receive("go")))
+			x.equal("the state", x.awaitEnd().State, "completed")
+			x.hasRun("")
+		})
+	}
+
+	for name, test := range map[string]struct {
+		item     any
+		warnings string
+	}{
+		"unchanged":    {ann, "[]"},
+		"empty_field":  {extended{Name: "ann"}, "[]"},
+		"filled_field": {extended{"ann", "EUR"}, "step 'items/0/pay' was recorded for an item with other fields or values"},
+		"other_value":  {eve, "other fields or values"},
+	} {
+		inBubble(t, "proceeds/"+name, func(x *fixture) {
+			deploy(x, forEach(pay, ann, bob, bob), forEach(pay, test.item, bob, bob))
+			x.completes("")
+			x.hasRun("")
+			x.contains(x.warnings(), test.warnings)
+		})
+	}
+
+	// A nil item leaves the entries that 0.5.0 has left for a struct.
+	inBubble(t, "proceeds/no_recorded_digest", func(x *fixture) {
+		deploy(x, forEach(pay, nil, nil), forEach(pay, ann, nil))
+		x.completes("")
+		x.equal("the warnings", x.warnings(), "[]")
+	})
+
+	inBubble(t, "released_digest_omits_structs", func(x *fixture) {
+		x.start(forEach(forEach(pay, ann), "a"))
+		x.completes("")
+		x.equal("the digest", x.entries(journal.KindResult)[0].Digest, "1:/ca978112ca1bbdca")
+	})
+}
