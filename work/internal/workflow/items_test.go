@@ -1,10 +1,12 @@
 package workflow_test
 
 import (
+	"cmp"
 	"context"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -76,5 +78,24 @@ func TestMap_OverStructs(t *testing.T) {
 		x.start(forEach(forEach(pay, ann), "a"))
 		x.completes("")
 		x.equal("the digest", x.entries(journal.KindResult)[0].Digest, "1:/ca978112ca1bbdca")
+	})
+}
+
+func TestMap_ShiftedByContinueSpawnsNoChild(t *testing.T) {
+	inBubble(t, "from_end", func(x *fixture) {
+		x.failAndRepair(func(ctx context.Context, f *flow) error {
+			paid := []string{"works-ann", "works-bob"}
+			err := f.step(ctx, "pay-ann", down)
+			if err != nil {
+				paid = paid[1:]
+			}
+			_, mailErr := work.Map(ctx, f.run, "mails", paid, 2, func(ctx context.Context, name string) (string, error) {
+				return work.Spawn[string](ctx, f.run, "mail", "child", name).Await(ctx)
+			})
+			return cmp.Or(err, mailErr)
+		})
+		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item")
+		x.hasRun("pay-ann")
 	})
 }

@@ -50,6 +50,7 @@ func (r *replay) catchUp(ctx context.Context) {
 		}
 		r.replaying = silent || i < len(writes)-1
 		r.compareCalls(write.Calls)
+		r.compareChildren()
 		r.apply(write)
 	}
 }
@@ -57,9 +58,6 @@ func (r *replay) catchUp(ctx context.Context) {
 func (r *replay) apply(write *journal.Entry) {
 	for _, c := range r.made[r.recorded:] {
 		c.recorded = c.Err == nil
-		if c.Kind == journal.KindSpawn {
-			r.compareInput(c, r.journal.Start(c.Path), inputAdvice)
-		}
 	}
 	r.recorded, r.recordedTurns = len(r.made), r.turn+1
 	for _, path := range write.Inputs {
@@ -154,6 +152,15 @@ func (r *replay) compareOutcome(c *Call, outcome *journal.Entry, advice string) 
 	r.compareInput(c, outcome, advice)
 	if outcome.Kind == journal.KindInterrupted {
 		r.diverge("expected %v to be given up, but found a wait for it", c)
+	}
+}
+
+// compareChildren checks the spawns since the latest write against those that are stored.
+func (r *replay) compareChildren() {
+	for _, c := range r.made[r.recorded:] {
+		if c.Kind == journal.KindSpawn {
+			r.compareInput(c, r.journal.Start(c.Path), inputAdvice)
+		}
 	}
 }
 

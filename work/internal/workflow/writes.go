@@ -13,6 +13,7 @@ import (
 func (a *Attempt) write(records []journal.Write, inputs []journal.Path) error {
 	w := a.live
 	w.checkContexts()
+	w.compareChildren() // if a continue has moved the items of a map, a new child would repeat a kept one
 	records = append(w.records, records...)
 	w.records, w.newChildren = nil, 0
 	if err := a.halted(); err != nil {
