@@ -83,3 +83,6 @@ func typed[T any](value any, err error) (T, error) {
 	converted, _ := value.(T)
 	return converted, err
 }
+
+// undoneAdvice ends the errors of both engines that mention --lenient.
+const undoneAdvice = workflow.UndoneAdvice

@@ -16,5 +16,5 @@ func (c *call) strayAdvice(owner *stepRun, missing *journal.Gap) string {
 	}
 	return fmt.Sprintf(". If the finished step %q made that call on a goroutine with an outer context, "+
 		"pass on the context that the step's function received, "+
-		"and run `holdfast job release --lenient` for this job", step)
+		"and run `holdfast job release --lenient` for this job. %s", step, undoneAdvice)
 }

@@ -53,7 +53,7 @@ func TestStrict_DivergenceNamesTheStepWhoseGoroutineHadAnOuterContext(t *testing
 		})
 		return nil, errors.Join(err, s.nap(ctx))
 	}, func(s *scenario) {
-		s.diverges(`"send"`, `step "batch" made that call on a goroutine with an outer context`, "--lenient")
+		s.diverges(`"send"`, `step "batch" made that call on a goroutine with an outer context`, "--lenient", "job restart")
 		s.did("send")
 	})
 }

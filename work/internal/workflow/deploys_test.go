@@ -72,19 +72,19 @@ func TestDeploy(t *testing.T) {
 		message string
 	}{
 		"renamed":              {all(a, added), "expected step 'b' in turn 0, but found step 'new' in turn 0"},
-		"inserted":             {inserted, "but found step 'new' in turn 0"},
+		"inserted":             {inserted, "but found step 'new' in turn 0. After a deploy, raise the version and branch"},
 		"inserted_before_wait": {sequence(original, added), "expected signal 'go' in turn 4, but found step 'new'"},
 		"removed":              {removed, "expected step 'c' in turn 3, but found signal 'go'"},
 		"removed_timer":        {sequence(all(a, b), c), "but found step 'c' in turn 2"},
 		"made_sequential":      {sequence(a, b), "expected step 'b' in turn 0, but found no further call"},
-		"other_input":          {otherInput, "raise the version"},
+		"other_input":          {otherInput, "raise the version. Read settings, times and random values inside a step"},
 		"new_error":            {bug(io.EOF), "has returned the error: EOF"},
 		"new_final_error":      {bug(work.Fail("invalid", io.EOF)), "has returned the error"},
 	} {
 		inBubble(t, "rolled_back/"+name, func(x *fixture) {
 			begin(x)
 			stop := x.deploy(test.body, 1)
-			x.contains(x.failsAttempt(work.FailureReplayDiverged), test.message, "--lenient")
+			x.contains(x.failsAttempt(work.FailureReplayDiverged), test.message, "--lenient", "job restart")
 			stop()
 			finish(x, original, 1)
 			x.hasRun("d")

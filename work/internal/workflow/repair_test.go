@@ -88,7 +88,7 @@ func TestRepair_KeptResultWithAnotherInput(t *testing.T) {
 			return cmp.Or(first, second, report)
 		})
 		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
-		x.contains(x.failsAttempt(work.FailureReplayDiverged), "result with `job release --lenient`", "--force", "--from", "new idempotency keys")
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "`job release --lenient`", "--force", "--from", "new idempotency keys")
 		x.must(errOf(x.r.AppendEvent(x.Context(), x.id, registry.ForcedCancelRequest(x.id, nil), nil)))
 		x.fails("cancelled")
 		x.must(x.continueJob(registry.Continuation{From: "report"}))

@@ -12,6 +12,15 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
+// These sentences follow the description of a divergence.
+const (
+	callsAdvice = "After a deploy, raise the version and branch on Run.HandlerVersion, or roll back"
+	inputAdvice = "After a deploy that changes an input or its fields, raise the version. Read settings, times and random values inside a step"
+	orderAdvice = "Deploy code that restores the order of the map's items"
+	// UndoneAdvice follows all advice for --lenient, which would keep the results of steps that were undone.
+	UndoneAdvice = "A job that has undone its work needs `job cancel --force` and `job restart` instead"
+)
+
 // replay delivers the inputs of writes to a workflow, and compares the calls that follow. New writes take
 // the same way as stored ones, so the first run cannot differ from a replay. Spec 17.2.
 type replay struct {
@@ -109,7 +118,7 @@ func (r *replay) deliveryOf(outcome *journal.Entry) func() {
 	case t != nil && t.Err() == nil && !r.done:
 		return func() { t.cancel(t.elapsed) }
 	case c == nil:
-		r.diverge("expected the call %q, but found none", outcome.Path)
+		r.diverge(callsAdvice, "expected the call %q, but found none", outcome.Path)
 		return nil
 	case !r.reaches(c, outcome):
 		return nil
@@ -135,23 +144,21 @@ func (r *replay) reaches(c *Call, outcome *journal.Entry) bool {
 		}
 		// An earlier input of the same write may have ended the call.
 		if c.Kind != journal.KindSpawn && endedTurn < r.recordedTurns {
-			r.diverge("expected a wait for %v, but that call was given up", c)
+			r.diverge(callsAdvice, "expected a wait for %v, but that call was given up", c)
 		}
 		return false
 	case c.Kind == journal.KindListen && !c.isAwaited():
-		r.diverge("expected a wait for %v, but found none", c)
+		r.diverge(callsAdvice, "expected a wait for %v, but found none", c)
 		return false
 	}
 	r.compareOutcome(c, outcome, inputAdvice)
 	return !r.Closed()
 }
 
-const inputAdvice = "get times and random values from a step, or after a deploy raise the version"
-
 func (r *replay) compareOutcome(c *Call, outcome *journal.Entry, advice string) {
 	r.compareInput(c, outcome, advice)
 	if outcome.Kind == journal.KindInterrupted {
-		r.diverge("expected %v to be given up, but found a wait for it", c)
+		r.diverge(callsAdvice, "expected %v to be given up, but found a wait for it", c)
 	}
 }
 
@@ -174,13 +181,16 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 	differ := func(a, b string) bool { return a != b && a != "" && b != "" }
 	switch {
 	case differ(storedItem, item), c.item.displaces(stored.Items): // under any version, one item would run twice and another never
-		r.diverge("%v was recorded for another item: keep the items of work.Map in one order, or restart the job", c)
+		r.diverge(orderAdvice, "%v was recorded for another item", c)
 	case !differ(storedInput, input):
 		if differ(stored.Items, c.item.describeStructs()) && !r.rehearses {
 			r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values", c))
 		}
 	case version == fmt.Sprint(r.attempt.Version):
-		r.diverge("%v was recorded with another input: %s", c, advice)
+		if c.item != nil {
+			advice += ". If the items of its map have moved, deploy code that restores their order instead"
+		}
+		r.diverge(advice, "%v was recorded with another input", c)
 	case !r.rehearses:
 		r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded with another input, by version %s", c, version))
 	}
@@ -189,7 +199,7 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 func (r *replay) compareCalls(recorded []string) {
 	// What has followed a withdrawn input may have been a reaction to that input.
 	if found := r.describeCalls(); !slices.Equal(found, recorded) && len(r.withdrawn) == 0 {
-		r.diverge("expected %s, but found %s", onlyIn(recorded, found), onlyIn(found, recorded))
+		r.diverge(callsAdvice, "expected %s, but found %s", onlyIn(recorded, found), onlyIn(found, recorded))
 	}
 }
 
@@ -199,7 +209,7 @@ func onlyIn(calls, others []string) string {
 	return cmp.Or(strings.Join(calls[:min(len(calls), maxShown)], ", "), "no further call")
 }
 
-func (r *replay) diverge(format string, args ...any) {
+func (r *replay) diverge(advice, format string, args ...any) {
 	problem := fmt.Sprintf(format, args...)
 	if r.ending != nil && r.ending.Err != nil {
 		problem += fmt.Sprintf(". The workflow has returned the error: %v", r.ending.Err)
@@ -208,7 +218,7 @@ func (r *replay) diverge(format string, args ...any) {
 	switch {
 	case r.rehearses:
 	case rules.Strict(r.attempt.Job):
-		_ = r.stop(failure(rules.FailureReplayDiverged, "%s. If the change is harmless, run `holdfast job release --lenient`", problem))
+		_ = r.stop(failure(rules.FailureReplayDiverged, "%s. %s. If the change is harmless, run `job release --lenient`. %s", problem, advice, UndoneAdvice))
 	default:
 		r.attempt.host.Warn(rules.FailureReplayDiverged, problem)
 	}
