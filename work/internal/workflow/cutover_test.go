@@ -69,6 +69,7 @@ func TestCutover(t *testing.T) {
 		})
 	}
 	inBubble(t, "continue", func(x *fixture) { x.repairAfterCutover(registry.Continuation{}) })
+	inBubble(t, "rerun", func(x *fixture) { x.repairAfterCutover(rerun("ship-*")) })
 
 	inBubble(t, "rollback_stops_until_new_code_is_back", func(x *fixture) {
 		code := newCode(-time.Minute)

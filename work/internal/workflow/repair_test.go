@@ -80,7 +80,7 @@ func TestRepair_OwnErrorAfterFallback(t *testing.T) {
 }
 
 func TestRepair_KeptResultWithAnotherInput(t *testing.T) {
-	inBubble(t, "advice_repeats_no_earlier_step", func(x *fixture) {
+	inBubble(t, "from_repeats_no_earlier_step", func(x *fixture) {
 		x.failAndRepair(func(ctx context.Context, f *flow) error {
 			first := f.step(ctx, "pay-1", down)
 			second := f.step(ctx, "pay-2", works)
@@ -88,7 +88,7 @@ func TestRepair_KeptResultWithAnotherInput(t *testing.T) {
 			return cmp.Or(first, second, report)
 		})
 		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
-		x.contains(x.failsAttempt(work.FailureReplayDiverged), "`job release --lenient`", "--force", "--from", "new idempotency keys")
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "`job release --lenient`", "--force", "--rerun report")
 		x.must(errOf(x.r.AppendEvent(x.Context(), x.id, registry.ForcedCancelRequest(x.id, nil), nil)))
 		x.fails("cancelled")
 		x.must(x.continueJob(registry.Continuation{From: "report"}))

@@ -96,8 +96,8 @@ func (a *Attempt) storeUnnamed(kind journal.Kind, scope journal.Path, value any)
 
 // storePending lists an outcome that is stored and awaited, but is no input yet.
 func (a *Attempt) storePending(plan *agenda) error {
-	const advice = "After a deploy, raise the version. After a repair, cancel the job with --force and continue it with --from, " +
-		"which repeats that step, all later steps and any still running, with new idempotency keys"
+	advice := "After a deploy, raise the version. After a repair, run the step again with `job cancel --force` and " +
+		"`job continue --rerun " + rules.ShellWord(plan.pending.Path.String()) + "`"
 	// A mismatch must not be stored, or no rollback of the deploy could replay the job.
 	a.live.compareOutcome(a.live.callAt(plan.pending.Path), plan.pending, advice)
 	return a.write(nil, []journal.Path{plan.pending.Path})

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -28,6 +29,7 @@ var workflowCases = map[string]func(*stepJob){
 	"continue_gets_the_result":    stepCases["continue_gets_the_result"],
 	"continue_from_runs_again":    stepCases["continue_from_runs_again"],
 	"restart_runs_again":          stepCases["restart_runs_again"],
+	"rerun_gets_the_result":       workflowRerunsCommittedStep,
 	"parallel_steps":              workflowCommitsInParallel,
 	"given_up":                    workflowGivesUpStep,
 	"crash_then_signal":           workflowCrashesBeforeSignal,
@@ -56,6 +58,37 @@ func workflowCommitsInParallel(j *stepJob) {
 	})
 	j.completes("3")
 	j.wrote(3, 3)
+}
+
+func workflowRerunsCommittedStep(j *stepJob) {
+	j.start(func(ctx context.Context, run *work.Run) (any, error) {
+		_, payErr := work.Do(ctx, run, "pay", func(context.Context) (any, error) {
+			if len(run.Process().PastLives) == 0 {
+				return nil, work.Fail("down", nil)
+			}
+			return nil, nil
+		})
+		booked, err := j.do(ctx, run, "debit", j.debit)
+		if payErr != nil {
+			return nil, work.Fail("partial", nil)
+		}
+		return booked, err
+	})
+	j.fails("partial", "")
+
+	// The relay deletes the rows that the cluster no longer needs.
+	row := registry.StoredStep{JobID: j.id, Path: "debit"}
+	mustSucceed(j.T, j.db.QueryRow("SELECT key FROM holdfast_steps WHERE job_id = '"+j.id+"'").Scan(&row.Key))
+	needed, err := j.r.(registry.Outboxes).NeededSteps(j.Context(), "app", []registry.StoredStep{row})
+	mustSucceed(j.T, err)
+	if len(needed) == 0 {
+		_, err = j.db.Exec("DELETE FROM holdfast_steps WHERE key = '" + row.Key + "'")
+		mustSucceed(j.T, err)
+	}
+
+	j.resume(registry.Continuation{Rerun: &registry.Rerun{Names: []string{"pay", "debit"}}})
+	j.completes("1")
+	j.wrote(1, 1)
 }
 
 // untilStopped returns a workflow that gives up its step at the signal "stop".
