@@ -15,7 +15,7 @@ import (
 // hungAfter is how long the engine waits for a function that it has given up.
 const hungAfter = 10 * time.Second
 
-var risks = map[string]float64{"step": 0, "risky": 1, "sql": 0.3, "once": 0.3, "limited": 0.3, "question": 0.3}
+var risks = map[string]float64{"step": 0, firstKind: 0, "risky": 1, "sql": 0.3, "once": 0.3, "limited": 0.3, "question": 0.3}
 
 // attempt is the [World] of one attempt, and checks what has to hold at each of its moments.
 type attempt struct {
@@ -137,6 +137,8 @@ func (a *attempt) behave(ctx context.Context, call Call) error {
 	switch {
 	case !retry.Sleep(ctx, a.delay(call.Path, 0, 5, 10, 50, 300)):
 		return a.resist(ctx, call.Path)
+	case call.Kind == firstKind && a.generation == 0:
+		return work.Fail("down", errDown)
 	case !a.chance(call.Path, failureRates[a.generation]*risks[call.Kind]):
 		return nil
 	case a.chance(call.Path, 0.5):

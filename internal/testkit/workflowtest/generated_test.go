@@ -15,7 +15,11 @@ const seedsVariable = "HOLDFAST_TEST_WORKFLOWS"
 
 // selection has count programs. Each is crashed at every stride-th point, or at none for 0, and then
 // gets some random mixes of all faults.
-type selection struct{ first, count, stride, mixes int }
+type selection struct {
+	first, count, stride, mixes int
+	// reruns makes each program follow a handled failure, which the operator repairs with --rerun.
+	reruns bool
+}
 
 func selected(t *testing.T) selection {
 	s := selection{count: 24, stride: 2, mixes: 3}
@@ -40,11 +44,11 @@ func selected(t *testing.T) selection {
 // playWithFaults returns the first violation of a program. Jitter and the order of goroutines do not
 // depend on the seed, so it may take several runs to repeat one.
 func (s selection) playWithFaults(t *testing.T, seed int, seen counts) error {
-	points, err := play(t, uint64(seed), nil, seen)
+	points, err := s.play(t, uint64(seed), nil, seen)
 	random := rand.New(rand.NewPCG(uint64(seed), 1))
 	if s.stride > 0 {
 		for point := random.IntN(s.stride); err == nil && point < points; point += s.stride {
-			_, err = play(t, uint64(seed), plan{point: crash}, seen)
+			_, err = s.play(t, uint64(seed), plan{point: crash}, seen)
 		}
 	}
 	for mix := 0; err == nil && mix < s.mixes; mix++ {
@@ -52,7 +56,7 @@ func (s selection) playWithFaults(t *testing.T, seed int, seen counts) error {
 		for range choose(random, 2, 4, 8) {
 			faults[random.IntN(points+4)] = choose(random, crash, partition, delay, shutdown, shutdown, cancellation)
 		}
-		_, err = play(t, uint64(seed), faults, seen)
+		_, err = s.play(t, uint64(seed), faults, seen)
 	}
 	return err
 }
@@ -65,8 +69,19 @@ var coverage = []string{
 	"called question", "gave_up sql", "failed timeout", "continue plain", "continue from a call", "continue 2",
 }
 
-func TestGeneratedWorkflows(t *testing.T) {
-	s, seen := selected(t), counts{}
+func TestGeneratedWorkflows(t *testing.T) { selected(t).run(t, coverage) }
+
+func TestGeneratedWorkflows_Rerun(t *testing.T) {
+	s := selected(t)
+	s.reruns = true
+	if os.Getenv(seedsVariable) == "" {
+		s.stride = 0 // most points precede the repair, and the other test crashes those
+	}
+	s.run(t, []string{"continue with a rerun", "rerun failure", "rerun result", "rerun interrupted", "kept gave_up", "kept failed", "continue 2"})
+}
+
+func (s selection) run(t *testing.T, coverage []string) {
+	seen := counts{}
 	for seed := s.first; seed < s.first+s.count; seed++ {
 		if err := s.playWithFaults(t, seed, seen); err != nil {
 			t.Errorf("%vTo repeat it, set %s=%d,1,%d,%d", err, seedsVariable, seed, s.stride, s.mixes)

@@ -28,6 +28,8 @@ type mutant struct {
 	// problem is what the oracle has to report, and seed where the search begins.
 	problem string
 	seed    int
+	// reruns means that only the trials with --rerun catch it.
+	reruns bool
 }
 
 var mutants = []mutant{
@@ -113,6 +115,10 @@ var mutants = []mutant{
 		name: "a continue reruns an at-most-once step that was given up", problem: "an at-most-once step ran again",
 		file: "steps.go", anchor: "if ended {", code: "if ended { run.interrupt = nil }", // as if it had not begun
 	},
+	{
+		name: "kept outcomes are delivered in another order", problem: "a rerun has changed a race or an outcome", reruns: true,
+		file: "agenda.go", anchor: "if plan.pending == nil", code: "plan.pending = outcome",
+	},
 }
 
 // TestMutants compiles all mutants into one copy of this test, in which a variable enables one at a time.
@@ -146,7 +152,7 @@ func TestMutants(t *testing.T) {
 
 func (m mutant) catch(t *testing.T) {
 	for seed := m.seed; seed < m.seed+mutantSeeds; seed++ {
-		err := selection{stride: 1, mixes: 3}.playWithFaults(t, seed, counts{})
+		err := selection{stride: 1, mixes: 3, reruns: m.reruns}.playWithFaults(t, seed, counts{})
 		if err != nil && strings.HasPrefix(err.Error(), m.problem) {
 			fmt.Println("caught with seed", seed)
 			return

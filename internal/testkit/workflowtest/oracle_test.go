@@ -47,6 +47,8 @@ type sinceContinue struct {
 	attempts     []*attempt
 	openAttempts int
 	ran          set[string]
+	// kept has the events after the first step that have to recur after a rerun, in their order.
+	kept []Event
 	// A worker knows of the cancellation once the journal has more writes than this.
 	writesAtCancellation int
 	// These are as of the latest call of [oracle.journal].
@@ -158,6 +160,7 @@ func (o *oracle) jobEnds() {
 	o.expect(len(o.entries[journal.KindCanceled]) == 0 || o.state() == registry.StateCancelled, "the job ignored its cancellation", o.state())
 	events := o.lastEvents()
 	o.checkReplays(events)
+	o.checkKept(events)
 	o.checkCalls(events)
 	o.checkRows(events)
 	o.checkSignals(events)
@@ -255,10 +258,13 @@ func (o *oracle) jobContinues(how registry.Continuation) {
 	if how.IncludeOnce {
 		maps.DeleteFunc(o.ranOnce, isReopened)
 	}
-	switch how.From {
-	case "":
+	switch {
+	case how.Rerun != nil:
+		o.counts["continue with a rerun"]++
+		clear(o.promised)
+	case how.From == "":
 		o.counts["continue plain"]++
-	case journal.FromEnd:
+	case how.From == journal.FromEnd:
 		o.counts["continue from the end"]++
 		clear(o.promised)
 	default:

@@ -40,6 +40,7 @@ type trial struct {
 	seed       uint64
 	program    Program
 	plan       plan
+	reruns     bool
 	registry   *memory.Registry
 	generation int
 	lastValue  atomic.Int64
@@ -53,12 +54,16 @@ type trial struct {
 }
 
 // play returns how many points the trial has reached, and its first violation.
-func play(t *testing.T, seed uint64, faults plan, seen counts) (points int, err error) {
+func (s selection) play(t *testing.T, seed uint64, faults plan, seen counts) (points int, err error) {
 	depth := 2 // crashing a program at every point costs the square of its size
 	if seed%4 == 0 {
 		depth = 3
 	}
 	r := &trial{oracle: newOracle(seen), seed: seed, program: Generate(seed, depth), plan: faults, randoms: make(map[string]*rand.Rand)}
+	if s.reruns {
+		r.reruns = true
+		r.program.Shares = false // a shared counter would give the kept results to other calls
+	}
 	seen["trials"]++
 	defer func() {
 		deadlock := recover()
@@ -182,6 +187,9 @@ func (r *trial) sendInputs(ctx context.Context) {
 
 // repair tries the ways to continue the job, and reports whether the registry has accepted one.
 func (r *trial) repair(ctx context.Context) bool {
+	if r.reruns && r.rerun(ctx) {
+		return true
+	}
 	for _, from := range r.startingPoints() {
 		for _, includeOnce := range []bool{false, true} {
 			how := registry.Continuation{From: from, IncludeOnce: includeOnce}

@@ -61,6 +61,9 @@ func (r *trial) startWorker() {
 	work.HandleWorkflow(actual, jobKind, func(ctx context.Context, run *work.Run, _ int) ([]int64, error) {
 		a := attemptOf(ctx)
 		a.replays++
+		if r.reruns {
+			return r.runAfterFirstStep(ctx, run, a)
+		}
 		return r.program.Run(ctx, run, a)
 	})
 	work.Handle(actual, ChildKind, r.runChild)

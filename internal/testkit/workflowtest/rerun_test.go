@@ -1,0 +1,136 @@
+package workflowtest
+
+import (
+	"context"
+	"errors"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// The first step fails in the first generation. A rerun that names it has the whole program after its cut.
+const (
+	firstKind, firstPath = "first", "first 0"
+	// firstEvents counts its call and its outcome.
+	firstEvents = 2
+)
+
+// runAfterFirstStep hides all failures from the verdict while that of the first step stands.
+func (r *trial) runAfterFirstStep(ctx context.Context, run *work.Run, world World) ([]int64, error) {
+	err := interpreter{statement{delay: time.Second}, &variables{run: run, world: world}}.step(ctx, firstKind)
+	_, failed := errors.AsType[*work.StepError](err)
+	if err != nil && !failed {
+		return nil, err
+	}
+	results, err := r.program.Run(ctx, run, world)
+	if failed {
+		return nil, work.Fail("partial", nil)
+	}
+	return results, err
+}
+
+var reopenedCall = regexp.MustCompile(`would reopen "([^"]+)"`)
+
+// rerun follows the advice of each rejection, and reports whether the registry has accepted a rerun.
+func (r *trial) rerun(ctx context.Context) bool {
+	how := registry.Continuation{Rerun: &registry.Rerun{Names: r.namesToRerun()}}
+	for len(how.Rerun.Names) > 0 {
+		_, err := r.registry.ContinueProcess(ctx, jobID, how)
+		if err == nil {
+			r.jobReruns(how)
+			return true
+		}
+		switch reopened := reopenedCall.FindStringSubmatch(err.Error()); {
+		case reopened != nil && !slices.Contains(how.Rerun.Names, reopened[1]):
+			how.Rerun.Names = append(how.Rerun.Names, reopened[1])
+		case strings.Contains(err.Error(), "--include-once") && !how.IncludeOnce:
+			how.IncludeOnce = true
+		default:
+			if !NeedsConsent(err) {
+				r.check(err)
+			}
+			r.counts["rerun rejected"]++
+			return false
+		}
+	}
+	return false
+}
+
+// namesToRerun chooses some failures, and some of the steps that have finished after those.
+func (r *trial) namesToRerun() (names []string) {
+	for _, event := range r.lastEvents() {
+		outcome := r.parsed.Outcome(journal.Path(event.Path))
+		var probability float64
+		switch {
+		case outcome == nil || slices.Contains(names, event.Path):
+		case event.Type == Failed && len(names) == 0:
+			probability = 0.8
+		case event.Type == Failed:
+			probability = 0.3
+		case event.Type == Received && outcome.Kind == journal.KindResult && len(names) > 0:
+			probability = 0.1
+		}
+		if r.chance("rerun", probability) {
+			names = append(names, event.Path)
+		}
+	}
+	return names
+}
+
+// jobReruns lets a finished step run again only if it is named. It does not ask what the registry has kept.
+func (o *oracle) jobReruns(how registry.Continuation) {
+	names := how.Rerun.Names
+	for _, entry := range o.parsed.Entries() {
+		path := entry.Path.String()
+		named := slices.Contains(names, path)
+		if named {
+			o.counts["rerun "+string(entry.Kind)]++
+		}
+		if entry.Kind == journal.KindResult {
+			committed := o.deliveredRows[result{path, string(entry.Value)}]
+			o.finished[path] = !named || committed
+		}
+	}
+	kept := o.keptEvents(names)
+	o.jobContinues(how)
+	o.kept = kept
+}
+
+// keptEvents returns what the program has seen before the first input that a rerun of the first step withdraws
+// from it: a named outcome, a timeout or a cancellation. Naming the loser of a race changes nothing.
+func (o *oracle) keptEvents(names []string) []Event {
+	if !slices.Contains(names, firstPath) {
+		return nil
+	}
+	untilMs := int64(math.MaxInt64)
+	for _, entry := range o.parsed.Entries() {
+		isInput := entry == o.parsed.Outcome(entry.Path) && entry.Kind != journal.KindInterrupted
+		named := entry.Path != firstPath && slices.Contains(names, entry.Path.String())
+		if isInput && named || entry.Kind == journal.KindCanceled || entry.Path.Parent() == journal.ScopeTimeout {
+			untilMs = min(untilMs, int64(entry.AtMs))
+		}
+	}
+	events := slices.Clone(o.lastEvents()[firstEvents:])
+	return slices.DeleteFunc(events, func(event Event) bool { return event.AtMs >= untilMs })
+}
+
+// checkKept compares all events, since their order decides every race. It also finds a failure that has not stayed.
+func (o *oracle) checkKept(events []Event) {
+	if len(events) < firstEvents || len(o.entries[journal.KindCanceled]) > 0 {
+		return
+	}
+	events = events[firstEvents:]
+	for i, event := range o.kept {
+		if i == len(events) || events[i] != (Event{event.Type, event.Call, event.Value, events[i].AtMs}) {
+			o.expect(false, "a rerun has changed a race or an outcome", event, events[i:])
+			return
+		}
+		o.counts["kept "+string(event.Type)]++
+	}
+}
