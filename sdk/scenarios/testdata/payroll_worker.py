@@ -1,0 +1,40 @@
+"""The workflow of payroll_worker.go. It uses only the API of 0.5.0."""
+
+import os
+
+import aiohttp
+
+from holdfast_sdk import Holdfast, PermanentError, Run, StepError, Worker
+
+app = Holdfast()
+
+
+async def effect(run: Run, name: str) -> None:
+    body = {"job": run.job_id, "name": name, "key": run.idempotency_key}
+    async with aiohttp.request("POST", os.environ["SCENARIO_URL"], json=body) as response:
+        reply = await response.json()
+    if reply.get("code"):
+        raise PermanentError(reply["code"])
+
+
+@app.workflow("python")
+async def payroll(run: Run, _: object) -> list[bool]:
+    async def succeeds(name: str) -> bool:
+        try:
+            await run.step(name, effect, run, name)
+        except StepError:
+            return False
+        return True
+
+    paid = await run.map("people", ["ann", "bob", "eve"], succeeds, limit=1)
+    await run.wait_for("go", bool)
+    await run.sleep("pause", 0.001)
+    if not await succeeds("card"):
+        await succeeds("invoice")
+    await succeeds("report")
+    if not all(paid):
+        raise PermanentError("partial")
+    return paid
+
+
+Worker(app).run()
