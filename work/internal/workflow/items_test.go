@@ -3,7 +3,9 @@ package workflow_test
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -67,6 +69,13 @@ func TestMap_OverStructs(t *testing.T) {
 		})
 	}
 
+	inBubble(t, "stops/halfway", func(x *fixture) {
+		payAndWait := sequence(pay, receive("go"))
+		deploy(x, forEach(payAndWait, ann, bob), forEach(payAndWait, bob, ann))
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item", "restart the job")
+		x.hasRun("")
+	})
+
 	// A nil item leaves the entries that 0.5.0 has left for a struct.
 	inBubble(t, "proceeds/no_recorded_digest", func(x *fixture) {
 		deploy(x, forEach(pay, nil, nil), forEach(pay, ann, nil))
@@ -81,21 +90,39 @@ func TestMap_OverStructs(t *testing.T) {
 	})
 }
 
-func TestMap_ShiftedByContinueSpawnsNoChild(t *testing.T) {
-	inBubble(t, "from_end", func(x *fixture) {
-		x.failAndRepair(func(ctx context.Context, f *flow) error {
-			paid := []string{"works-ann", "works-bob"}
-			err := f.step(ctx, "pay-ann", down)
-			if err != nil {
-				paid = paid[1:]
-			}
-			_, mailErr := work.Map(ctx, f.run, "mails", paid, 2, func(ctx context.Context, name string) (string, error) {
-				return work.Spawn[string](ctx, f.run, "mail", "child", name).Await(ctx)
+func TestMap_ShiftedByContinue(t *testing.T) {
+	// With one slot, the shifted item would start a step. With two, the next item would also spawn a child.
+	for _, limit := range []int{1, 2} {
+		inBubble(t, fmt.Sprint("starts_nothing/", limit), func(x *fixture) {
+			x.failAndRepair(func(ctx context.Context, f *flow) error {
+				paid := []string{"works-ann", "works-bob"}
+				err := f.step(ctx, "pay-ann", down)
+				if err != nil {
+					paid = paid[1:]
+				}
+				_, mailErr := work.Map(ctx, f.run, "mails", paid, limit, func(ctx context.Context, name string) (string, error) {
+					mail := work.Spawn[string](ctx, f.run, "mail", "child", name)
+					_ = f.step(ctx, "log-"+name, works)
+					return mail.Await(ctx)
+				})
+				return cmp.Or(err, mailErr)
 			})
-			return cmp.Or(err, mailErr)
+			x.must(x.continueJob(registry.Continuation{From: "work.end"}))
+			x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item")
+			x.hasRun("pay-ann")
+			x.equal("the spawns", len(x.entries(journal.KindSpawn)), "1")
 		})
-		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
-		x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item")
-		x.hasRun("pay-ann")
+	}
+	inBubble(t, "is_an_obstacle", func(x *fixture) {
+		x.failAndRepair(func(ctx context.Context, f *flow) error {
+			people := []any{person{"ann"}, person{"bob"}}
+			dropAnn := func(context.Context, *flow) error {
+				people = people[1:]
+				return nil
+			}
+			mail := func(ctx context.Context, f *flow) error { return forEach(step("mail", works), people...)(ctx, f) }
+			return settle(withUndo(step("pay-ann", down), dropAnn), sequence(sleep("pause", time.Minute), mail))(ctx, f)
+		})
+		x.contains(x.continueJob(registry.Continuation{}), "items/0/mail")
 	})
 }

@@ -16,7 +16,10 @@ import (
 const (
 	callsAdvice = "After a deploy, raise the version and branch on Run.HandlerVersion, or roll back"
 	inputAdvice = "After a deploy that changes an input or its fields, raise the version. Read settings, times and random values inside a step"
-	orderAdvice = "Deploy code that restores the order of the map's items"
+	orderAdvice = "Deploy code that restores the order of the items. If it was random, as for the keys of a Go map, sort them and restart the job"
+	// These are for what a continue has kept. NAME stands for the call's path.
+	keptChildAdvice = "After a deploy, raise the version. After a repair, run the child again with `job cancel --force` and " +
+		"`job continue --from NAME`, which also repeats later steps, with new idempotency keys"
 	// UndoneAdvice follows all advice for --lenient, which would keep the results of steps that were undone.
 	UndoneAdvice = "A job that has undone its work needs `job cancel --force` and `job restart` instead"
 )
@@ -35,6 +38,8 @@ type replay struct {
 	hasWithdrawable bool
 	// recordedTurns counts the turns that a write describes.
 	recordedTurns uint64
+	// compared counts the calls that compareChildren has seen.
+	compared int
 	// mismatch is the first difference from the journal.
 	mismatch string
 }
@@ -59,7 +64,7 @@ func (r *replay) catchUp(ctx context.Context) {
 		}
 		r.replaying = silent || i < len(writes)-1
 		r.compareCalls(write.Calls)
-		r.compareChildren()
+		r.compareChildren(inputAdvice)
 		r.apply(write)
 	}
 }
@@ -162,13 +167,14 @@ func (r *replay) compareOutcome(c *Call, outcome *journal.Entry, advice string) 
 	}
 }
 
-// compareChildren checks the spawns since the latest write against those that are stored.
-func (r *replay) compareChildren() {
-	for _, c := range r.made[r.recorded:] {
+// compareChildren checks the latest spawns against those that are stored.
+func (r *replay) compareChildren(advice string) {
+	for _, c := range r.made[r.compared:] {
 		if c.Kind == journal.KindSpawn {
-			r.compareInput(c, r.journal.Start(c.Path), inputAdvice)
+			r.compareInput(c, r.journal.Start(c.Path), advice)
 		}
 	}
+	r.compared = len(r.made)
 }
 
 func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
@@ -184,9 +190,10 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 		r.diverge(orderAdvice, "%v was recorded for another item", c)
 	case !differ(storedInput, input):
 		if differ(stored.Items, c.item.describeStructs()) && !r.rehearses {
-			r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values", c))
+			r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values, or the items have moved", c))
 		}
 	case version == fmt.Sprint(r.attempt.Version):
+		advice = strings.Replace(advice, "NAME", rules.ShellWord(c.Path.String()), 1)
 		if c.item != nil {
 			advice += ". If the items of its map have moved, deploy code that restores their order instead"
 		}

@@ -13,7 +13,7 @@ import (
 func (a *Attempt) write(records []journal.Write, inputs []journal.Path) error {
 	w := a.live
 	w.checkContexts()
-	w.compareChildren() // if a continue has moved the items of a map, a new child would repeat a kept one
+	w.compareChildren(keptChildAdvice) // if a continue has moved the items of a map, a new child would repeat a kept one
 	records = append(w.records, records...)
 	w.records, w.newChildren = nil, 0
 	if err := a.halted(); err != nil {
@@ -59,6 +59,7 @@ func (a *Attempt) listsItself(records []journal.Write, inputs []journal.Path) bo
 
 // flush stores the queued records, if there are any.
 func (a *Attempt) flush() error {
+	a.live.compareChildren(keptChildAdvice) // a kept spawn queues no record, but the steps beside it are about to start
 	if len(a.live.records) == 0 && a.live.progress == nil {
 		return nil
 	}
