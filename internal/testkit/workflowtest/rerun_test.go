@@ -52,7 +52,7 @@ func (r *trial) rerun(ctx context.Context) bool {
 		case strings.Contains(err.Error(), "--include-once") && !how.IncludeOnce:
 			how.IncludeOnce = true
 		default:
-			if !NeedsConsent(err) {
+			if !NeedsConsent(err) || strings.Contains(err.Error(), "has already acted") { // all names follow the cut
 				r.check(err)
 			}
 			r.counts["rerun rejected"]++

@@ -70,6 +70,18 @@ func TestCutover(t *testing.T) {
 	}
 	inBubble(t, "continue", func(x *fixture) { x.repairAfterCutover(registry.Continuation{}) })
 	inBubble(t, "rerun", func(x *fixture) { x.repairAfterCutover(rerun("ship-*")) })
+	// The turns after the cut get the time of the repair.
+	inBubble(t, "rerun_takes_later_branches_anew", func(x *fixture) {
+		x.submit()
+		x.signal("paid-1", "")
+		x.signal("paid-2", "")
+		x.serve(batch(step("reserve", down), newCode(time.Minute)))
+		x.fails("some_are_down")
+		x.hasRun("reserve ship-1 ship-2")
+		x.repaired.Store(true)
+		time.Sleep(time.Minute)
+		x.reruns("check-1 check-2 reserve", "reserve")
+	})
 
 	inBubble(t, "rollback_stops_until_new_code_is_back", func(x *fixture) {
 		code := newCode(-time.Minute)

@@ -20,6 +20,7 @@ const (
 	// These are for what a continue has kept. NAME stands for the call's path.
 	keptChildAdvice = "After a deploy, raise the version. After a repair, run the child again with `job cancel --force` and " +
 		"`job continue --from NAME`, which also repeats later steps, with new idempotency keys"
+	keptResultAdvice = "After a deploy, raise the version. After a repair, run the step again with `job cancel --force` and `job continue --rerun NAME`"
 	// UndoneAdvice follows all advice for --lenient, which would keep the results of steps that were undone.
 	UndoneAdvice = "A job that has undone its work needs `job cancel --force` and `job restart` instead"
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -160,6 +161,23 @@ func TestRerun_LaterStepDependsOnFailure(t *testing.T) {
 		x.hasRun("the report")
 		x.hasNewKeys("the report")
 	})
+	inBubble(t, "advised_from_for_child", func(x *fixture) {
+		stall(x, func(ctx context.Context, f *flow) error {
+			return errOf(work.Spawn[string](ctx, f.run, "report", "child", fmt.Sprint("works-", len(f.notes))).Await(ctx))
+		}, "`job cancel --force` and `job continue --from report`")
+		x.forceCancel()
+		x.must(x.continueJob(registry.Continuation{From: "report"}))
+		x.completes("0 1 2 3 4")
+		x.hasRun("works-5")
+	})
+	inBubble(t, "no_rerun_is_advised_for_failure", func(x *fixture) {
+		card := func(ctx context.Context, f *flow) error { return f.step(ctx, "card", down, work.StepInput(f.notes)) }
+		stall(x, orElse(card, step("invoice", works)), "job release --lenient")
+		x.equal("whether it advises --rerun", strings.Contains(x.status().Runs.LastFailure.Message, "--rerun"), "false")
+		x.update(registry.ProcessUpdate{Lenient: true})
+		x.completes("0 1 2 3 4")
+		x.hasRun("")
+	})
 	inBubble(t, "lenient_accepts_another_time", func(x *fixture) {
 		stall(x, func(ctx context.Context, f *flow) error {
 			return f.step(ctx, "stamp", works, work.StepInput(f.run.Now()))
@@ -218,6 +236,15 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.takeRuns()
 		x.repaired.Store(true)
 		x.reruns("ship", "ship")
+		x.completes("1")
+	})
+	// The timer precedes the cut, and keeps its deadline. Spec 17.8.
+	inBubble(t, "race_around_named_step_is_decided_anew", func(x *fixture) {
+		x.start(sequence(race(batch(ship, invoice), sleep("deadline", time.Minute)), bug(errPartial)))
+		x.fails("some_are_down")
+		x.repaired.Store(true)
+		time.Sleep(time.Minute)
+		x.must(x.continueJob(rerun("ship")))
 		x.completes("1")
 	})
 	inBubble(t, "plan_warns_of_undo", func(x *fixture) {

@@ -97,8 +97,10 @@ func (a *Attempt) storeUnnamed(kind journal.Kind, scope journal.Path, value any)
 
 // storePending lists an outcome that is stored and awaited, but is no input yet.
 func (a *Attempt) storePending(plan *agenda) error {
-	advice := "After a deploy, raise the version. After a repair, run the step again with `job cancel --force` and " +
-		"`job continue --rerun " + rules.ShellWord(plan.pending.Path.String()) + "`"
+	advice := keptResultAdvice
+	if plan.pending.Failure() { // a fallback may have replaced the step
+		advice = inputAdvice
+	}
 	// A mismatch must not be stored, or no rollback of the deploy could replay the job.
 	a.live.compareOutcome(a.live.callAt(plan.pending.Path), plan.pending, advice)
 	return a.write(nil, []journal.Path{plan.pending.Path})
