@@ -6,6 +6,7 @@ import threading
 import pytest
 import sqlalchemy
 from databases import ALL
+from pydantic import create_model
 from support import await_suspension, eventually, failure
 
 from holdfast_sdk._workflow import workflow
@@ -113,4 +114,26 @@ def test_a_row_from_before_a_restore_precedes_an_elapsed_timeout(
                 assert app.sync.result(submitted, timeout=20) == 1
             else:
                 assert failure(app, submitted).code == "step_changed"
+    assert db.booked() == [1]
+
+
+def test_a_row_from_before_a_restore_accepts_a_new_field(app, kind, db, cluster, monkeypatch):
+    monkeypatch.setattr("holdfast_sdk._workflow.host.idempotency_key", lambda *_: kind)
+
+    def book(tx, quote):
+        return db.tx(tx).book(quote.cents)
+
+    @app.workflow(kind, attempts=1)
+    async def job(run, _):
+        return await db.database.step(run, "book", book, quote)
+
+    quote = create_model("Quote", cents=(int, ...))(cents=1)
+    with Cluster() as lost, lost.worker(app):
+        app.sync.result(app.sync.submit(job, None), timeout=20)
+    newer = create_model("Quote", cents=(int, ...), currency=(str, "EUR"))
+    with cluster.worker(app):
+        quote = newer(cents=2)
+        assert failure(app, app.sync.submit(job, None)).code == "step_changed"
+        quote = newer(cents=1)
+        assert app.sync.result(app.sync.submit(job, None), timeout=20) == 1
     assert db.booked() == [1]

@@ -129,6 +129,8 @@ class StepRow:
         self._cluster_id: str = job.get("cluster_id", "")
         self.arguments = "0"
         """The digest of the arguments in hex, which only a workflow has."""
+        self.accepts_digest: Callable[[str], bool] = lambda _: False
+        """Says whether the start of another digest stands for the same arguments."""
         self._fingerprint = ""
         self._restored_from_ms = 0
 
@@ -264,13 +266,18 @@ class StepRow:
         """Within one cluster, a fingerprint differs only by what other branches have taken."""
         [(cluster_id, fingerprint)] = transaction.execute(_ORIGIN, {"key": self._key})
         restored = cluster_id and self._cluster_id and cluster_id != self._cluster_id
-        if restored and fingerprint != self._fingerprint:
+        if restored and fingerprint != self._fingerprint and not self._accepts(fingerprint):
             raise _LostHistoryError(
                 "it was committed before the cluster was restored, when the job had another input,"
                 " signal, answer, argument or generated default: in the row of holdfast_steps with"
                 f" the key {self._key}, set cluster_id to NULL to accept its result, or delete the"
                 " row to run the step again"
             )
+
+    def _accepts(self, fingerprint: str | None) -> bool:
+        """If only the arguments differ, taking out the other parts leaves their old digest."""
+        other_parts = int(self._fingerprint) ^ int(self.arguments[:13], 16)
+        return self.accepts_digest(f"{int(fingerprint or 0) ^ other_parts:013x}")
 
     def _check_lost_run(self, transaction: Transaction) -> None:
         """A job that is created again after a restore has new keys, and perhaps another input."""

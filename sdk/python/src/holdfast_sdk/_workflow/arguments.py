@@ -10,12 +10,13 @@ do not count them.
 import copy
 import dataclasses
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import date, time, timedelta, tzinfo
 from decimal import Decimal
 from enum import Enum
 from functools import partial
+from itertools import chain, combinations, islice
 from numbers import Number
 from pathlib import PurePath
 from re import Pattern
@@ -23,6 +24,7 @@ from typing import Any
 from uuid import UUID
 
 from pydantic import BaseModel
+from pydantic.fields import FieldInfo
 
 _LITERALS = frozenset([type(None), bool, int, float, str, bytes])
 _SCALARS = (date, time, timedelta, Decimal, UUID)
@@ -38,38 +40,84 @@ _IMMUTABLE_BY_PACKAGE = {
     "yarl": ("URL",),
 }
 _EMPTY = ("None", "False", "0", "0.0", "''", "[]", "{}")
+MAX_SUBSETS = 256
+
+Fields = set[tuple[type, str]]
+_Omits = Callable[[Any, str], bool] | None
+"""Says whether a field of a dataclass or model does not count."""
 
 
-def digest_of(args: tuple[object, ...]) -> str:
+def digest_of(args: tuple[object, ...], omits: _Omits = None) -> str:
     try:
-        text = _describe(args, [])
+        text = _describe(args, [], omits)
     except RecursionError:  # a cycle
         text = ""
     return hashlib.blake2b(text.encode(errors="replace"), digest_size=8).hexdigest()
 
 
-def _describe(value: Any, others: list[object]) -> str:
+def added_fields(args: tuple[object, ...], recorded: str, known: Fields, limit: int) -> Fields:
+    """Returns fields that hold their defaults, and without which the digest begins with `recorded`.
+
+    It tries those that are `known` from other calls, those that no model was given, and then
+    `limit` small sets, starting with the fields that are declared last.
+    """
+    has_default: dict[tuple[type, str], bool] = {}
+    given: Fields = set()
+
+    def visit(record: Any, name: str) -> bool:
+        field = type(record), name
+        has_default[field] = has_default.get(field, True) and _holds_default(record, name)
+        if isinstance(record, BaseModel) and name in record.model_fields_set:
+            given.add(field)
+        return False
+
+    def matches(omitted: Fields) -> bool:
+        digest = digest_of(args, lambda record, name: (type(record), name) in omitted)
+        return digest.startswith(recorded)
+
+    digest_of(args, visit)
+    fields = [field for field in reversed(has_default) if has_default[field]]
+    subsets = (set(each) for size in range(len(fields)) for each in combinations(fields, size + 1))
+    tries = chain([set(fields) & known, set(fields) - given], islice(subsets, limit))
+    return next((omitted for omitted in tries if omitted and matches(omitted)), set())
+
+
+def _holds_default(record: Any, name: str) -> bool:
+    """Only a constant counts, because a factory may have effects, or another result each time."""
+    owner: Any = type(record)
+    fields = owner.model_fields if isinstance(record, BaseModel) else owner.__dataclass_fields__
+    value, default = getattr(record, name, None), fields[name].default
+    if isinstance(default, FieldInfo):  # in a dataclass of pydantic
+        default = default.default
+    others: list[object] = []
+    text = _describe(default, others)
+    if others:  # a path, for example, or the marker for no default
+        return value is default
+    return text not in _EMPTY and text == _describe(value, [])
+
+
+def _describe(value: Any, others: list[object], omits: _Omits = None) -> str:
     """Returns a text that is the same in every process. It adds what is no data to `others`."""
     if type(value) in _LITERALS:
         return ascii(value)
     if isinstance(value, list | tuple):
         if _LITERALS.issuperset(map(type, value)):
             return f"[{','.join(map(ascii, value))}]"
-        return f"[{','.join([_describe(item, others) for item in value])}]"
+        return f"[{','.join([_describe(item, others, omits) for item in value])}]"
     if isinstance(value, dict | set | frozenset):
         items = value.items() if isinstance(value, dict) else value
-        return f"{{{','.join(sorted([_describe(item, others) for item in items]))}}}"
+        return f"{{{','.join(sorted([_describe(item, others, omits) for item in items]))}}}"
     if isinstance(value, Enum):
         return str(value.name)  # an empty flag has none
     if isinstance(value, _SCALARS):
         return str(value)
-    if text := _describe_record(value):
+    if text := _describe_record(value, omits):
         return text
     others.append(value)
     return "?"
 
 
-def _describe_record(value: object) -> str:
+def _describe_record(value: object, omits: _Omits) -> str:
     """Empty fields do not count, so that a deploy can add an optional one."""
     if isinstance(value, BaseModel):
         names = list(type(value).model_fields)
@@ -77,8 +125,10 @@ def _describe_record(value: object) -> str:
         names = [field.name for field in dataclasses.fields(value)]
     else:
         return ""
+    if omits:
+        names = [name for name in names if not omits(value, name)]
     others: list[object] = []
-    texts = {name: _describe(getattr(value, name, None), others) for name in sorted(names)}
+    texts = {name: _describe(getattr(value, name, None), others, omits) for name in sorted(names)}
     fields = [f"{name}={text}" for name, text in texts.items() if text not in _EMPTY]
     return "" if others else f"{{{','.join(fields)}}}"
 

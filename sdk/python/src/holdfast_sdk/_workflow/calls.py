@@ -57,6 +57,8 @@ class Call:
     context: contextvars.Context
     item: Item | None
     digest: str = ""
+    has_new_fields: bool = False
+    """Its arguments differ from the recorded ones only by new fields with defaults."""
     body: Body | None = None
     due_at: float | None = None
     """A timer fires no earlier than this."""

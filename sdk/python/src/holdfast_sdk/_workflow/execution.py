@@ -4,6 +4,7 @@ import asyncio
 import inspect
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, NoReturn
 
 from .. import codes
@@ -30,7 +31,7 @@ from .._runtime.threads import in_thread, is_async
 from .._values.codec import Message, seconds, shape_for
 from .._values.iterators import drain
 from .._values.parts import SCALARS
-from .arguments import copy_bound, copy_of
+from .arguments import bound_to, copy_bound, copy_of
 from .calls import Call
 from .host import Host
 from .values import step_result
@@ -81,7 +82,9 @@ class Execution:
         self._timeout = body.options.get("timeout")
         self._row = body.backend and host.row(self.path, body.backend, self._timeout)
         if self._row:
+            args = body.args + bound_to(body.function)
             self._row.arguments = call.digest
+            self._row.accepts_digest = partial(workflow.accept_new_fields, args)
         self._looked = False
         self._cancelable = False
         self._canceled = False

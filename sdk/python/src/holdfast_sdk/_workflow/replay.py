@@ -84,6 +84,7 @@ class Replay:
             self.withdrawn.add(workflow.loop.turn)
             return lambda: workflow.withdraw(call.path if call else path)
         if outcome.get("type") == "continue":
+            workflow.continue_sequence = outcome["sequence"]
             self.withdrawn -= set(outcome["value"])
             return lambda: workflow.resume(set(outcome["value"]))
         if outcome.get("type") == "cancellation":
@@ -140,7 +141,7 @@ class Replay:
     def compare_arguments(self, call: Call, advice: str = _ADVICE) -> None:
         recorded = self.workflow.journal.calls.get(call.path, {}).get("digest", "")
         version, _, digest = recorded.partition(":")
-        if not digest or not call.digest or digest == call.digest:
+        if not digest or not call.digest or digest == call.digest or call.has_new_fields:
             return
         problem = f"{call.type} {call.path!r} was recorded with other arguments"
         if version == self._version:

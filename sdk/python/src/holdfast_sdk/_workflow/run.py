@@ -211,10 +211,26 @@ class WorkflowRun:
         returns = result_type(name, function, options, sync_only)
         body = _with_checked_options(body) if options else body
         call = self._workflow.make("step", name, returns)
-        call.digest = digest_of(args + bound_to(function)) if body.has_digest else ""
+        if body.has_digest:
+            args += bound_to(function)
+            call.digest = digest_of(args)
+            self._find_new_fields(call, args)
         call.body = body.without_args() if self._host.journal.done(call.path) else body
         await self._workflow.wait_once(call)
         return values.value_of(self._workflow, call)
+
+    def _find_new_fields(self, call: Call, args: tuple[object, ...]) -> None:
+        """The arguments are gone by the time that a replay compares their digest."""
+        host, entry = self._host, self._host.journal.calls.get(call.path, {})
+        version, _, digest = entry.get("digest", "").partition(":")
+        if not digest or digest == call.digest:
+            return
+        # A repair may turn False into a default of True, which looks just like a new field.
+        if entry["sequence"] < self._workflow.continue_sequence:
+            return
+        # Where a mismatch only warns, every replay would repeat a search that has found nothing.
+        if host.lease.job["strict"] and version == str(host.kind.handler.version):
+            call.has_new_fields = self._workflow.accept_new_fields(args, digest)
 
     async def _outcome(self, call: Call) -> Any:
         await self._workflow.wait_once(call)
@@ -313,6 +329,7 @@ class WorkflowRun:
         start = {"spawn": spawn, "digest": f"{self._host.kind.handler.version}:{digest}"}
         child = self._future("child", name, definition.result_type, start)
         child._call.digest = digest
+        self._find_new_fields(child._call, (input,))
         recorded = journal.calls.get(child._call.path, {}).get("child_kind", definition.kind)
         if recorded != definition.kind:
             message = f"{name!r} spawns a {definition.kind!r}, but was recorded with {recorded!r}"

@@ -22,6 +22,7 @@ from .._runtime.lazy import Lazy
 from .._runtime.signals import raised_by_signal
 from .._values.codec import Message
 from . import lines
+from .arguments import MAX_SUBSETS, Fields, added_fields
 from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
@@ -83,8 +84,12 @@ class Workflow:
         self.maps: list[Slots] = []
         self.cancel_reason: str | None = None
         self.canceled_at: float | None = None
+        self.continue_sequence = 0
+        """Where the journal has the latest continue that the workflow has got."""
         self.defaults: dict[str, Message] = {}
         self._scopes: set[str] = set()
+        self._new_fields: Fields = set()
+        self._max_subsets = MAX_SUBSETS
 
         # What the attempt has to act on.
         self.unrecorded: dict[str, Call] = {}
@@ -340,6 +345,18 @@ class Workflow:
     def warn(self, code: str, message: str) -> None:
         self.warnings.append((code, message))
         self.on_news()
+
+    def accept_new_fields(self, args: tuple[object, ...], recorded: str) -> bool:
+        """Reports whether new fields explain another digest, and warns of them. Spec 17.7."""
+        fields = added_fields(args, recorded, self._new_fields, self._max_subsets)
+        if not fields:  # the job is about to stop, but this turn may have thousands of such calls
+            self._max_subsets = 0
+        elif fields - self._new_fields:
+            self._new_fields |= fields
+            names = ", ".join(sorted(f"{owner.__name__}.{name}" for owner, name in fields))
+            problem = f"calls were recorded without the fields {names}"
+            self.warn(codes.REPLAY_DIVERGED, f"{problem}, which now have their defaults")
+        return bool(fields)
 
     def warn_of_cleanup(self, error: BaseException) -> None:
         if isinstance(error, ContinueAsNew) or self.loop.closed:
