@@ -1,6 +1,7 @@
 """What each sort of deploy does to a workflow that is waiting, and what the check says of it."""
 
 import asyncio
+import re
 
 import pytest
 from support import await_suspension, cli, eventually, warnings_of
@@ -183,6 +184,13 @@ def test_rolling_deploy(cluster, app, kind, deploy, job):
     assert "'d' was recorded with other arguments, by version 2" in warnings_of(cluster, job)[0]
     assert app.sync.get(newer).attempts == attempts
     assert finish(cluster, new, newer) == 2
+
+
+def test_a_divergence_advises_the_version_branch_first(cluster, deploy, job, command):
+    message = divergence(cluster, deploy(inserted), job)
+    assert re.search(r"handler_version.*--lenient.*cancel --force.*restart", message)
+    command("release")
+    assert finish(cluster, deploy(guarded_by_its_version, 2), job) == 1
 
 
 def test_a_divergence_names_both_versions_of_python(cluster, deploy, job, monkeypatch):

@@ -130,6 +130,7 @@ def divergence(cluster, app, job):
 def test_a_reordered_map_still_stops(cluster, deploy, job):
     message = divergence(cluster, deploy(model(tax=19, currency="EUR"), items=(4, 3)), job)
     assert "'items/0/charge' was recorded with other arguments" in message
+    assert "restores their order" in message
 
 
 def test_a_removed_field_needs_a_new_version(cluster, app, deploy, job, effects):

@@ -9,6 +9,9 @@ from datetime import timedelta
 from . import codes
 from ._values.codec import Duration, Message, milliseconds, seconds
 
+IF_UNDONE = "A job that has undone its work needs `job cancel --force` and `job restart` instead"
+"""Follows all advice for --lenient, with which a job would proceed as if that work still stood."""
+
 _MAX_TEXT_BYTES = 4096
 _MAX_CAUSES = 1000
 _DEFAULT_PAUSE_MS = 5000

@@ -6,7 +6,7 @@ Spec 9.12 and 9.13.
 from __future__ import annotations
 
 from .. import codes
-from .._errors import is_final, truncate
+from .._errors import IF_UNDONE, is_final, truncate
 from .frames import Frame
 from .replay import Replay
 from .restarts import Restarts
@@ -66,10 +66,9 @@ class Divergence:
         if attempt.short_of_time:
             message += ", in the time that the attempt timeout leaves"
         if step := self._skipped_step_around(missing):
-            message += (
-                f". If the finished step {step!r} left that to a task or thread outside its"
-                " context, correct that, and run `holdfast job release --lenient` for this job"
-            )
+            cause = f"the finished step {step!r} left that to a task or thread outside its context"
+            remedy = "correct that, and run `holdfast job release --lenient` for this job"
+            message += f". If {cause}, {remedy}. {IF_UNDONE}"
         attempt.fail(codes.REPLAY_DIVERGED, truncate(message))
 
     def _skipped_step_around(self, missing: Event) -> str | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 
 from .. import codes
+from .._errors import IF_UNDONE
 from .._runtime.io import now
 from .branches import Watch
 from .frames import CallState, Frame
@@ -86,7 +87,7 @@ class LostRaces:
         # Nothing may block a cleanup, and a wait that has had its time may not have been a timeout.
         if attempt.strict and out_of_time and not attempt.cancel_requested:
             remedy = "run `holdfast job release --lenient` for this job"
-            attempt.fail(codes.REPLAY_DIVERGED, f"{problem}: {advice}, and {remedy}")
+            attempt.fail(codes.REPLAY_DIVERGED, f"{problem}: {advice}, and {remedy}. {IF_UNDONE}")
         else:
             attempt.warn(codes.REPLAY_TIMEOUT, f"{problem}, and may take another path: {advice}")
 

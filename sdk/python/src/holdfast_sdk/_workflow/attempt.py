@@ -23,7 +23,7 @@ from .writes import MAX_INPUTS, Writes, fitting
 # A shorter wait stays in the worker, which changes no result.
 _SHORT_WAIT_SECONDS = 0.2
 _KEPT_ADVICE = (
-    "accept its result with `job release --lenient`, or cancel with --force and continue --from it,"
+    "To run it again, cancel with --force and continue --from it,"
     " which repeats it, all later steps and any still running, with new idempotency keys"
 )
 

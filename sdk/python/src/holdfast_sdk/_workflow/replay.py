@@ -9,6 +9,7 @@ import sys
 from collections.abc import Awaitable, Callable, Collection
 
 from .. import codes
+from .._errors import IF_UNDONE, truncate
 from .._jobs.journal import is_interruption
 from .._values.codec import Large, Message
 from . import lines
@@ -18,7 +19,13 @@ from .workflow import Workflow
 
 RUNTIME = f"Python {sys.version_info.major}.{sys.version_info.minor}"
 _WRITES_BETWEEN_PAUSES = 200
-_ADVICE = "get times and random values from a step, or after a deploy raise the version"
+_MAX_ERROR_BYTES = 1000  # leaves room for the advice
+_CALLS_ADVICE = "After a deploy, raise the version and branch on run.handler_version, or roll back"
+_ARGUMENTS_ADVICE = (
+    "After a deploy that changes an argument or its fields, raise the version."
+    " Read settings, times and random values inside a step"
+)
+_ITEMS_ADVICE = "If the items of its map have moved, deploy code that restores their order instead"
 
 
 class Replay:
@@ -138,18 +145,18 @@ class Replay:
         workflow.unrecorded.clear()
         self.recorded_turn = workflow.loop.turn
 
-    def compare_arguments(self, call: Call, advice: str = _ADVICE) -> None:
+    def compare_arguments(self, call: Call, advice: str = _ARGUMENTS_ADVICE) -> None:
         recorded = self.workflow.journal.calls.get(call.path, {}).get("digest", "")
         version, _, digest = recorded.partition(":")
         if not digest or not call.digest or digest == call.digest or call.has_new_fields:
             return
         problem = f"{call.type} {call.path!r} was recorded with other arguments"
         if version == self._version:
-            self.diverge(f"{problem}: {advice}")
+            self.diverge(problem, f"{advice}. {_ITEMS_ADVICE}" if call.item else advice)
         else:
             self.workflow.warn(codes.REPLAY_DIVERGED, f"{problem}, by version {version}")
 
-    def diverge(self, problem: str) -> None:
+    def diverge(self, problem: str, advice: str = _CALLS_ADVICE) -> None:
         workflow = self.workflow
         self.mismatch = self.mismatch or problem
         if not workflow.strict:
@@ -158,8 +165,12 @@ class Replay:
         if workflow.error is None:
             problem += f". The workflow is at {lines.waiting_lines(workflow.loop)}"
         else:
-            problem += f". The workflow has raised {workflow.error!r}"
+            problem += (
+                f". The workflow has raised {truncate(repr(workflow.error), _MAX_ERROR_BYTES)}"
+            )
         if self._runtime != RUNTIME:
             problem += f". It was recorded by {self._runtime}, and this worker has {RUNTIME}"
-        problem += ". If the change is harmless, run `job release --lenient`"
+        problem += (
+            f". {advice}. If the change is harmless, run `job release --lenient`. {IF_UNDONE}"
+        )
         workflow.fail(codes.REPLAY_DIVERGED, problem)
