@@ -1,3 +1,4 @@
+from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,8 @@ from holdfast_sdk import Holdfast, Run
 from holdfast_sdk.testing import replay
 
 app = Holdfast()
+
+CUTOVER = datetime(2025, 3, 1, 12, tzinfo=timezone.utc)
 
 effects: list[str] = []
 
@@ -20,6 +23,10 @@ async def charge(item: str) -> str:
     return "receipt-1"
 
 
+async def ship(item: str) -> None:
+    effects.append("ship")
+
+
 # region order
 @app.workflow("order", version=2)
 async def order(run: Run, item: str) -> str:
@@ -27,6 +34,16 @@ async def order(run: Run, item: str) -> str:
         await run.step("check fraud", check_fraud, item)
     await run.step("charge", charge, item)
     return await run.wait_for("shipped", str)
+    # endregion
+
+
+@app.workflow("shipment")
+async def shipment(run: Run, item: str) -> None:
+    # region cutover
+    await run.wait_for("paid", bool)
+    if run.now() >= CUTOVER:
+        await run.step("check fraud", check_fraud, item)
+    await run.step("ship", ship, item)
     # endregion
 
 
@@ -42,8 +59,17 @@ def test_old_orders_still_replay() -> None:
 
 
 async def test_new_orders_take_the_new_path() -> None:
+    effects.clear()
     job = await app.submit(order, "book")
     await suspended(app, job)
     await app.signal(job, "shipped", "today")
     assert await app.result(job) == "today"
     assert effects == ["check fraud", "charge"]
+
+
+async def test_a_payment_after_the_cutover_is_checked() -> None:
+    effects.clear()
+    job = await app.submit(shipment, "book")
+    await app.signal(job, "paid", True)
+    await app.result(job)
+    assert effects == ["check fraud", "ship"]
