@@ -94,13 +94,14 @@ def test_what_preceded_the_cutover_keeps_the_old_path(order, code):
     assert order.finish() == "ship 1, check 2, ship 2"
 
 
-def test_a_repair_keeps_the_old_path(order):
+@pytest.mark.parametrize("rerun", [None, ["*/ship"]])
+def test_a_repair_keeps_the_old_path(order, rerun):
     order.down = True
     with order.cluster.worker(order.old):
         failure(order.old, order.job)
     order.down = False
     order.pass_cutover()
-    order.old.sync.continue_job(order.job)
+    order.old.sync.continue_job(order.job, rerun=rerun)
     order.pay()
     assert order.finish() == "ship 1, check 2, ship 2"
 

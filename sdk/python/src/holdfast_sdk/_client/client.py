@@ -422,15 +422,20 @@ class Client:
         job: Job[Out] | str,
         *,
         from_step: str | None = None,
+        rerun: Sequence[str] | None = None,
         include_once: bool = False,
         reason: str = "",
     ) -> Job[Out]:
         """Resumes a failed, canceled or abandoned job after its last completed step.
 
         `from_step` is the path of a step, which runs again with everything after it.
+        `rerun` has the paths of a workflow's failed calls, in which `*` matches any text. They run
+        again even if the workflow has handled their errors, and all results and idempotency keys
+        are kept. An exact path may also be that of a later step that has finished.
         `include_once` also reruns at-most-once jobs and steps, which may repeat their effects.
         """
-        how = {"from": from_step, "include_once": include_once, "reason": reason}
+        names = None if rerun is None else repair.rerun_message(rerun)
+        how = {"from": from_step, "rerun": names, "include_once": include_once, "reason": reason}
         record = await repair.continue_job(self._registry(), _id_of(job), how)
         return job_of(job_message(record), _result_type_of(job))
 
@@ -680,11 +685,12 @@ class SyncClient:
         job: Job[Out] | str,
         *,
         from_step: str | None = None,
+        rerun: Sequence[str] | None = None,
         include_once: bool = False,
         reason: str = "",
     ) -> Job[Out]:
         resuming = self._client.continue_job(
-            job, from_step=from_step, include_once=include_once, reason=reason
+            job, from_step=from_step, rerun=rerun, include_once=include_once, reason=reason
         )
         return io.block_on(resuming)
 

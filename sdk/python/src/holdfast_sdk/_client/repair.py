@@ -1,6 +1,7 @@
 """Continues and restarts jobs, as the CLI does."""
 
 import asyncio
+from collections.abc import Sequence
 
 from .._errors import ClusterError
 from .._jobs.amounts import valid_flag
@@ -8,6 +9,14 @@ from .._runtime import io
 from .._transport.registry import Registry
 from .._transport.transport import backoffs
 from .._values.codec import Message
+
+
+def rerun_message(names: Sequence[str]) -> Message:
+    if isinstance(names, str):
+        raise TypeError(f"rerun must be a list of names, such as [{names!r}]")
+    if not names:
+        raise ValueError("rerun must not be empty: pass None for a plain continue")
+    return {"names": list(names)}
 
 
 async def continue_job(registry: Registry, job_id: str, how: Message) -> Message:

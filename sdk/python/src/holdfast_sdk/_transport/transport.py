@@ -38,7 +38,7 @@ _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_M
 # A node of 0.3.0 has no error code of its own for this.
 _UNKNOWN_BUDGET = re.compile(r"\.(wait_for_)?budget: unknown field$")
 _UNKNOWN_OPTION = re.compile(
-    r"\.(approvers|cancel_over_budget|lock_budget|on_failure): unknown field$"
+    r"\.(approvers|cancel_over_budget|lock_budget|on_failure|rerun): unknown field$"
 )
 _UNKNOWN_LIMIT = re.compile(r"^limit\.\w+: unknown field$")
 # What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0.

@@ -13,7 +13,7 @@ from . import ending, guards, lines, values
 from .execution import Execution
 from .host import RELEASE, Halted, Host
 from .loop import MAX_ROUNDS
-from .replay import Replay
+from .replay import Replay, advice_for_kept
 from .run import WorkflowRun
 from .steps import Steps
 from .waits import Agenda, rejection_of
@@ -22,10 +22,6 @@ from .writes import MAX_INPUTS, Writes, fitting
 
 # A shorter wait stays in the worker, which changes no result.
 _SHORT_WAIT_SECONDS = 0.2
-_KEPT_ADVICE = (
-    "To run it again, cancel with --force and continue --from it,"
-    " which repeats it, all later steps and any still running, with new idempotency keys"
-)
 
 
 class Attempt:
@@ -197,7 +193,7 @@ class Attempt:
         stored = ((call, workflow.stored_outcome(call) or {}) for call in workflow.pending.values())
         call, outcome = min(stored, key=lambda pair: pair[1]["sequence"])
         # A mismatch must not be stored, or no rollback of the deploy could replay the job.
-        self._replay.compare_arguments(call, _KEPT_ADVICE)
+        self._replay.compare_arguments(call, advice_for_kept(call))
         self._replay.compare_outcome(call, outcome)
         self._check()
         self._host.news.set()

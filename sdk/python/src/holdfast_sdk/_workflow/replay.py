@@ -5,8 +5,10 @@ New writes take the same way as stored ones, so the first run cannot differ from
 
 import asyncio
 import math
+import shlex
 import sys
 from collections.abc import Awaitable, Callable, Collection
+from urllib.parse import unquote
 
 from .. import codes
 from .._errors import IF_UNDONE, truncate
@@ -26,6 +28,17 @@ _ARGUMENTS_ADVICE = (
     " Read settings, times and random values inside a step"
 )
 _ITEMS_ADVICE = "If the items of its map have moved, deploy code that restores their order instead"
+
+
+def advice_for_kept(call: Call) -> str:
+    """A repair or a shutdown has left an entry whose call now has other arguments."""
+    name = shlex.quote(unquote(call.path))
+    how = f"`job continue --rerun {name}`"
+    if call.type == "child":
+        effect = "also repeats later steps, with new idempotency keys"
+        how = f"`job continue --from {name}`, which {effect}"
+    repair = f"run the {call.type} again with `job cancel --force` and {how}"
+    return f"After a deploy, raise the version. After a repair, {repair}"
 
 
 class Replay:
@@ -53,6 +66,7 @@ class Replay:
 
     async def run(self, writes: list[Message], live: bool) -> None:
         """If the workflow is `live`, the turns of the last write are new, as none follows it."""
+        self._compare_kept_children()
         for number, write in enumerate(writes, 1):
             self.workflow.replaying = not live or number < len(writes)
             await self.apply(write)
@@ -75,6 +89,14 @@ class Replay:
             loop.now = max(loop.now, write["at_ms"] / 1000)
             if action := self._action_for(path, outcome):
                 workflow.take_turn(action)
+        self._compare_kept_children()
+
+    def _compare_kept_children(self) -> None:
+        """The next write would spawn their new siblings, which may have taken over their inputs."""
+        workflow = self.workflow
+        for call in () if workflow.replaying else workflow.unrecorded.values():
+            if call.type == "child" and call.path in workflow.journal.calls and not workflow.fault:
+                self.compare_arguments(call, advice_for_kept(call))
 
     def _outcome_before(self, write: Message, path: str) -> Message | None:
         """Returns None if the input has been withdrawn."""

@@ -1,0 +1,435 @@
+"""Repairs of workflows that have handled a failure, and the advice of their errors."""
+
+import asyncio
+import collections
+import re
+import shlex
+from dataclasses import dataclass
+from functools import partial
+
+import pytest
+from support import cli, error, eventually, failure, forever, proxy
+
+from holdfast_sdk import Backoff, ClusterError, Holdfast, PermanentError, StepError
+
+PEOPLE = range(5)
+UNLUCKY = (1, 3)
+
+
+class Shop:
+    """Has one job, whose provider is down in its first run. No worker runs between the methods."""
+
+    def __init__(self, cluster, app, kind):
+        self.down = True
+        self._cluster = cluster
+        self._app = app
+        self._kind = kind
+        self._effects = []
+        self._keys = collections.defaultdict(set)
+
+    def step(self, run, name, *args, fails=False, hangs=False, **options):
+        async def act(*args):
+            self._keys[name].add(run.idempotency_key)
+            if self.down and fails:
+                raise PermanentError("down")
+            if self.down and hangs:
+                await forever()
+            self._effects.append(name)
+
+        return run.step(name, act, *args, **options)
+
+    async def pay(self, run, person, *args, **options):
+        fails = person in UNLUCKY
+        return await succeeds(self.step(run, f"pay {person}", *args, fails=fails, **options))
+
+    async def payroll(self, run, **options):
+        return [await self.pay(run, person, **options) for person in PEOPLE]
+
+    def start(self, function, signals=(), **options):
+        """Runs a workflow until its first error, and then ends the outage."""
+
+        @self._app.workflow(self._kind)
+        async def workflow(run, _):
+            await function(run)
+
+        self.job = self._app.sync.submit(workflow, None, **options)
+        for value in signals:
+            self._app.sync.signal(self.job, "go", value)
+        with self._cluster.worker(self._app):
+            eventually(lambda: self._app.sync.get(self.job).error_code)
+        self.down = False
+        self._effects.clear()
+
+    def rerun(self, *names, **how):
+        self._app.sync.continue_job(self.job, rerun=names or None, **how)
+
+    def command(self, line):
+        cli(*shlex.split(line), self.job.id, "--addrs", self._cluster.addrs[0])
+
+    def stall(self):
+        """Returns the message of the divergence."""
+        with self._cluster.worker(self._app):
+            eventually(lambda: self._app.sync.get(self.job).error_code == "replay_diverged")
+        return self._app.sync.get(self.job).error_message
+
+    def fail(self):
+        with self._cluster.worker(self._app):
+            failure(self._app, self.job)
+        return self._effects
+
+    def finish(self):
+        """Returns the effects since the outage."""
+        with self._cluster.worker(self._app):
+            self._app.sync.result(self.job, timeout=20)
+        return self._effects
+
+    @property
+    def with_new_keys(self):
+        return {name for name, keys in self._keys.items() if len(keys) > 1}
+
+
+@pytest.fixture
+def shop(cluster, app, kind):
+    return Shop(cluster, app, kind)
+
+
+async def succeeds(call):
+    try:
+        await call
+    except StepError:
+        return False
+    return True
+
+
+def conclude(*successes):
+    if not all(successes):
+        raise PermanentError("partial")
+
+
+def commands_in(message):
+    return re.findall(r"`(job .+?)`", message)
+
+
+@pytest.fixture
+def loop(shop):
+    async def payroll(run):
+        conclude(*await shop.payroll(run))
+
+    shop.start(payroll)
+    return shop
+
+
+def test_only_the_named_failures_run_again(loop):
+    rejections = {
+        (): "--rerun.*pay 1",
+        ("pya 1",): "has no failure that matches",
+        ("pay 4",): "has already acted on",
+        ("pay *", "pay 0"): "has already acted on",
+        ("*",): "matches every failure",
+    }
+    for names, problem in rejections.items():
+        with pytest.raises(ClusterError, match=problem):
+            loop.rerun(*names)
+    loop.rerun("pay *")
+    assert loop.finish() == ["pay 1", "pay 3"]
+    assert not loop.with_new_keys
+
+
+@pytest.mark.parametrize(("first", "second"), [("pay 1", "pay 3"), ("pay 3", "pay 1")])
+def test_failures_can_be_repaired_one_by_one(loop, first, second):
+    loop.rerun(first)
+    assert loop.fail() == [first]
+    loop.rerun(second)
+    assert loop.finish() == [first, second]
+    assert not loop.with_new_keys
+
+
+@dataclass
+class Report:
+    complete: bool = True
+    """When a repair makes this true, it must not pass for a new field."""
+
+
+@pytest.fixture
+def report(shop):
+    async def payroll(run):
+        paid = await shop.payroll(run)
+        await shop.step(run, "report 1/1", Report(all(paid)))
+        conclude(*paid)
+
+    shop.start(payroll)
+    return shop
+
+
+def test_a_named_report_runs_again_with_its_old_key(report):
+    report.rerun("pay *", "report 1/1")
+    assert report.finish() == ["pay 1", "pay 3", "report 1/1"]
+    assert not report.with_new_keys
+
+
+def test_a_kept_report_stalls_with_advice_that_pays_nobody_twice(report):
+    report.rerun("pay *")
+    for command in commands_in(report.stall())[:2]:
+        report.command(command)
+    assert report.finish() == ["pay 1", "pay 3", "report 1/1"]
+    assert not report.with_new_keys
+
+
+@pytest.mark.parametrize("how", [{"rerun": ["pay *"]}, {"from_step": "work.end"}])
+def test_a_kept_report_can_get_a_new_key(app, shop, how):
+    async def payroll(run):
+        steps = [shop.step(run, f"pay {each}", fails=each in UNLUCKY) for each in PEOPLE]
+        errors = list(filter(None, await asyncio.gather(*steps, return_exceptions=True)))
+        await shop.step(run, "report", len(errors))
+        if errors:
+            raise errors[0]
+
+    shop.start(payroll)
+    app.sync.continue_job(shop.job, **how)
+    shop.stall()
+    shop.command("job cancel --force")
+    shop.command("job continue --from report")
+    assert sorted(shop.finish()) == ["pay 1", "pay 3", "report"]
+    assert shop.with_new_keys == {"report"}
+
+
+@pytest.mark.parametrize("joined", [True, False])
+def test_a_kept_child_stalls_with_advice_that_spawns_it_again(app, kind, shop, joined):
+    @app.workflow(kind + "-child")
+    async def child(run, paid):
+        if all(paid):
+            await shop.step(run, "report")
+
+    async def payroll(run):
+        paid = await shop.payroll(run)
+        report = run.spawn("report", child, paid, detached=not joined)
+        if joined or all(paid):
+            await report
+        conclude(*paid)
+
+    shop.start(payroll)
+    shop.rerun("pay *")
+    for command in commands_in(shop.stall())[:2]:
+        shop.command(command)
+    assert shop.finish() == ["pay 1", "pay 3", "report"]
+
+
+def test_a_lenient_job_accepts_kept_steps_that_took_the_time(shop):
+    async def payroll(run):
+        conclude(*[await shop.pay(run, person, run.now()) for person in PEOPLE])
+
+    shop.start(payroll)
+    shop.rerun("pay *")
+    assert "job release --lenient" in commands_in(shop.stall())
+    shop.command("job release --lenient")
+    assert shop.finish() == ["pay 1", "pay 3"]
+
+
+@pytest.mark.parametrize("call", ["step", "spawn"])
+def test_a_map_whose_items_have_moved_stalls_until_their_order_is_restored(app, kind, shop, call):
+    order = PEOPLE
+    mailed = []
+
+    def send(person):
+        mailed.append(person)
+
+    child = app.job(kind + "-child")(lambda run, person: send(person))
+
+    async def payroll(run):
+        mail = partial(getattr(run, call), "mail", send if call == "step" else child)
+        paid = await shop.payroll(run)
+        await run.map("mails", [person for person in order if paid[person]], mail, limit=5)
+        conclude(*paid)
+
+    shop.start(payroll)
+    shop.rerun("pay *")
+    assert "restores their order" in shop.stall()
+    order = [0, 2, 4, *UNLUCKY]
+    shop.command("job release")
+    assert shop.finish() == ["pay 1", "pay 3"]
+    assert sorted(mailed) == list(PEOPLE)
+
+
+@pytest.mark.parametrize("name", ["reserve", "ship"])
+def test_a_failure_with_a_fallback_stays_on_either_side_of_the_cut(shop, name):
+    async def order(run):
+        reserved = await succeeds(shop.step(run, "reserve", fails=name == "reserve"))
+        if not await succeeds(shop.step(run, "card", fails=True)):
+            await shop.step(run, "invoice")
+        conclude(reserved, await succeeds(shop.step(run, "ship", fails=name == "ship")))
+
+    shop.start(order)
+    shop.rerun(name)
+    assert shop.finish() == [name]
+
+
+def test_a_call_that_was_given_up_is_reopened_only_by_its_name(shop):
+    async def order(run):
+        reserved = await succeeds(shop.step(run, "reserve", fails=True))
+        try:
+            async with asyncio.timeout(0.01 if shop.down else 600):
+                await shop.step(run, "card", hangs=True)
+        except TimeoutError:
+            await shop.step(run, "invoice")
+        conclude(reserved)
+
+    shop.start(order)
+    with pytest.raises(ClusterError, match='would reopen "card"'):
+        shop.rerun("reserve")
+    shop.rerun("reserve", "card")
+    assert shop.finish() == ["reserve", "card"]
+
+
+def test_the_plan_warns_of_an_undo(cluster, shop):
+    async def order(run):
+        await shop.step(run, "charge")
+        if not await succeeds(shop.step(run, "ship", fails=True)):
+            await shop.step(run, "refund")
+            raise PermanentError("not_shipped")
+
+    shop.start(order)
+    flags = "--rerun=ship", "--dry-run", "--output=json", "--addrs", cluster.addrs[0]
+    assert re.search("may have undone it.*refund", cli("job", "continue", shop.job.id, *flags))
+    shop.rerun("ship")
+    assert shop.finish() == ["ship"]
+
+
+def test_waits_keep_their_signals(shop):
+    async def payroll(run):
+        paid = []
+        for number in PEOPLE:
+            with run.scope(f"round {number}"):
+                paid.append(await shop.pay(run, await run.wait_for("go", int)))
+        conclude(*paid)
+
+    shop.start(payroll, signals=reversed(PEOPLE))
+    shop.rerun("round */pay *")
+    assert shop.finish() == ["pay 3", "pay 1"]
+
+
+def test_a_race_after_the_cut_keeps_its_winner(app, shop):
+    async def order(run):
+        reserved = await succeeds(shop.step(run, "reserve", fails=True))
+        late = run.timer("late", 0.001)
+        winner = await run.select(run.signal("go", int), late)
+        await shop.step(run, "remind" if winner is late else "thank")
+        conclude(reserved)
+
+    shop.start(order)
+    shop.rerun("reserve")
+    app.sync.signal(shop.job, "go", 1)
+    assert shop.finish() == ["reserve"]
+
+
+def test_at_most_once_steps_need_include_once(shop):
+    async def payroll(run):
+        conclude(*await shop.payroll(run, once=True))
+
+    shop.start(payroll)
+    with pytest.raises(ClusterError, match="--include-once"):
+        shop.rerun("pay *")
+    shop.rerun("pay *", include_once=True)
+    assert shop.finish() == ["pay 1", "pay 3"]
+
+
+def test_a_named_sql_step_returns_its_stored_result(shop, db):
+    async def payroll(run):
+        paid = await shop.payroll(run)
+        booked = await db.step(run, "book", lambda tx: tx.book(sum(paid)))
+        conclude(*paid, booked == 3)
+
+    shop.start(payroll)
+    shop.rerun("pay *", "book")
+    shop.finish()
+    assert db.booked() == [3]
+
+
+def test_named_children_resume(app, kind, shop):
+    @app.workflow(kind + "-child")
+    async def child(run, person):
+        await shop.step(run, f"prepare {person}")
+        await shop.step(run, f"pay {person}", fails=person in UNLUCKY)
+
+    async def payroll(run):
+        conclude(*[await succeeds(run.spawn(f"child {each}", child, each)) for each in PEOPLE])
+
+    shop.start(payroll)
+    shop.rerun("child *")
+    assert sorted(shop.finish()) == ["pay 1", "pay 3"]
+    assert not shop.with_new_keys
+
+
+@pytest.mark.parametrize("retrying", [False, True])
+def test_a_failure_that_became_the_workflows_own_error(shop, retrying):
+    async def order(run):
+        await shop.step(run, "charge")
+        if not await succeeds(shop.step(run, "ship", fails=True)):
+            raise RuntimeError("cannot ship")
+
+    shop.start(order, attempts=2 if retrying else 1, backoff=Backoff(3600))
+    if retrying:
+        shop.command("job cancel --force")
+    else:
+        shop.rerun()
+        assert shop.fail() == []
+    shop.rerun("ship")
+    assert shop.finish() == ["ship"]
+    assert not shop.with_new_keys
+
+
+def test_a_bug_fix_keeps_an_earlier_fallback(shop):
+    async def order(run):
+        if not await succeeds(shop.step(run, "card", fails=True)):
+            await shop.step(run, "invoice")
+        if shop.down:
+            raise KeyError("address")
+        await shop.step(run, "ship")
+
+    shop.start(order, attempts=1)
+    shop.rerun()
+    assert shop.finish() == ["ship"]
+
+
+def test_a_job_that_has_undone_its_work_stalls_with_the_advice_to_restart(shop):
+    async def train(run):
+        await shop.step(run, "start")
+        try:
+            if shop.down:
+                raise KeyError("dataset")
+            await shop.step(run, "train")
+        finally:
+            with run.cleanup():
+                await shop.step(run, "stop")
+
+    shop.start(train, backoff=Backoff(3600))
+    shop.command("job release")
+    for command in commands_in(shop.stall())[-2:]:
+        shop.command(command)
+    assert shop.finish() == ["start", "train", "stop"]
+
+
+def test_a_plain_job_is_rejected(app, kind, start):
+    job = start(app.job(kind)(lambda run, _: run.step("pay", conclude, False)))
+    failure(app, job)
+    with pytest.raises(ClusterError, match="is not a workflow"):
+        app.sync.continue_job(job, rerun=["pay"])
+
+
+def test_rerun_needs_a_list_of_names(app):
+    with pytest.raises(ValueError, match="must not be empty"):
+        app.sync.continue_job("job", rerun=[])
+    with pytest.raises(TypeError, match="list of names"):
+        app.sync.continue_job("job", rerun="pay *")
+
+
+def test_an_older_node_rejects_only_a_continue_with_names(cluster):
+    def old_node(method, request):
+        status, rejection = error(400, "InvalidArgument")
+        return b"rerun" in request and (status, rejection | {"message": "how.rerun: unknown field"})
+
+    with proxy(cluster.urls[0], intercept=old_node) as url:
+        app = Holdfast(url)
+        with pytest.raises(ClusterError, match="Unsupported: the node is too old for rerun"):
+            app.sync.continue_job("missing", rerun=["pay"])
+        with pytest.raises(ClusterError, match="NotFound"):
+            app.sync.continue_job("missing")
