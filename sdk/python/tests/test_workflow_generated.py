@@ -6,11 +6,12 @@ For more programs, run this in the directory of the tests:
 """
 
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 from workflow_simulation import corpus
-from workflow_simulation.generated import scenario_of
+from workflow_simulation.generated import rerun_scenario_of, scenario_of
 from workflow_simulation.mutants import MUTANTS
 from workflow_simulation.trial import ViolationError, play_with_faults
 
@@ -20,14 +21,21 @@ def test_a_generated_workflow_survives_every_fault(seed):
     play_with_faults(scenario_of(seed), seed)
 
 
+def test_a_rerun_keeps_unnamed_outcomes_and_the_winners_of_races():
+    counts = Counter()
+    for seed in range(40):
+        counts += play_with_faults(rerun_scenario_of(seed), seed, stride=0, mixes=2)
+    assert counts["races after a rerun"]
+
+
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_the_oracle_notices_that(mutant, monkeypatch):
-    problem, first_seed = MUTANTS[mutant]
+    problem, first_seed, scenarios = MUTANTS[mutant]
     mutant(monkeypatch)
     # A change to the engine may shift the races, so that it takes a later seed.
     for seed in range(first_seed, first_seed + 300):
         try:
-            play_with_faults(scenario_of(seed), seed, stride=5)
+            play_with_faults(scenarios(seed), seed, stride=5)
         except ViolationError as error:
             if str(error).startswith(problem):
                 print(f"{mutant.__name__}: seed {seed}")

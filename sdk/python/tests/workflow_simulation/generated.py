@@ -14,13 +14,16 @@ from collections import Counter
 
 from holdfast_sdk import PermanentError
 
-from .journal import FROM_END
+from .journal import FROM_END, Rerun
 from .node import RejectedError
-from .programs import generate, interpret
+from .programs import Program, Statement, generate, interpret
 from .trial import ViolationError, play_with_faults
 
 # By the life of the job.
 _FAILURE_RATES = {1: 0.6, 2: 0.5, 3: 0.1}
+_HANDLED = Statement("risky", 1001, 0.02, tolerant=True, parts=[])
+_ESCAPING = Statement("risky", 1002, 0.02, tolerant=False, parts=[])
+_FAIL_AT_FIRST = ("risky 1001", "risky 1002")
 
 
 def program_of(seed):
@@ -32,8 +35,15 @@ def scenario_of(seed):
     return functools.partial(run_program, program_of(seed))
 
 
-async def run_program(program, trial):
-    trial.workflow = functools.partial(interpret, program)
+def rerun_scenario_of(seed):
+    """Puts the program between two failures, so that all of it can follow the cut of --rerun."""
+    parts = [_HANDLED, program_of(seed).body, _ESCAPING]
+    body = Statement("sequence", 1000, 0, tolerant=False, parts=parts)
+    return functools.partial(run_program, Program(body, shares=False), reruns=True)
+
+
+async def run_program(program, trial, reruns=False):
+    trial.workflow = lambda run, world: interpret(program, run, world, world.note_winner)
     trial.behave = functools.partial(_behave, trial)
     while True:
         sender = asyncio.create_task(_send_signals(trial))
@@ -43,7 +53,10 @@ async def run_program(program, trial):
         await sender
         if trial.has_had_its_only_fault:  # other trials strike the later lives
             return
-        if state == "completed" or trial.node.life == 3 or not _repair(program, trial):
+        if state == "completed" or trial.node.life == 3:
+            return
+        has_rerun = reruns and trial.rng.random() < 0.8 and _rerun(trial)
+        if not has_rerun and not _repair(program, trial):
             return
 
 
@@ -51,7 +64,7 @@ async def _behave(trial, kind, path, argument):
     rng = trial.rng
     await asyncio.sleep(rng.choice([0, 0.005, 0.01, 0.05, 0.3]))
     rate = _FAILURE_RATES[trial.node.life] * {"step": 0, "risky": 1}.get(kind, 0.3)
-    if rng.random() < rate:
+    if rng.random() < rate or (trial.node.life == 1 and path in _FAIL_AT_FIRST):
         raise rng.choice([PermanentError, ConnectionError])("down")
 
 
@@ -80,18 +93,40 @@ def _repair(program, trial):
     return False
 
 
+def _rerun(trial):
+    """Names a failure, perhaps a later result, and whatever else the node asks for."""
+    rng, outcomes = trial.rng, list(trial.node.journal.outcomes.values())
+    failures = [entry for entry in outcomes if entry.failed]
+    if not failures:
+        return False
+    failure = failures[0] if rng.random() < 0.5 else rng.choice(failures)
+    names = {failure.path}
+    for entry in outcomes[outcomes.index(failure) :]:
+        if entry.kind == "result" and not entry.path.endswith("/send") and rng.random() < 0.2:
+            names.add(entry.path)
+    for include_once in (False, False, True):
+        try:
+            trial.continue_job(Rerun(names), include_once)
+            return True
+        except RejectedError as error:
+            names.update(error.missing_names)
+    trial.oracle.counts["continues rejected"] += 1
+    return False
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("first_seed", type=int)
     parser.add_argument("count", type=int)
     parser.add_argument("--stride", type=int, default=1, help="crash at only every Nth point")
     parser.add_argument("--mixes", type=int, default=3, help="how often to mix all faults")
+    parser.add_argument("--rerun", action="store_true", help="repair mostly with --rerun")
     args = parser.parse_args()
     gc.freeze()
     counts = Counter(violations=0)
     for seed in range(args.first_seed, args.first_seed + args.count):
         try:
-            scenario = scenario_of(seed)
+            scenario = rerun_scenario_of(seed) if args.rerun else scenario_of(seed)
             counts.update(play_with_faults(scenario, seed, stride=args.stride, mixes=args.mixes))
         except ViolationError as error:
             counts["violations"] += 1

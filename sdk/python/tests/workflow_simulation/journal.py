@@ -27,6 +27,10 @@ _TYPES = _STARTS | _OUTCOMES
 _REUSABLE = ("result", "spawn", "signal", "question")
 
 
+class Rerun(frozenset):
+    """The exact names of a continue with --rerun. It takes the place of a starting point."""
+
+
 @dataclass(eq=False)
 class Entry:
     kind: str
@@ -95,16 +99,26 @@ class Journal:
         return any(entry.kind == kind for entry in self.entries)
 
 
+def _is_reusable(entry):
+    return entry.kind in _REUSABLE
+
+
 class Continuation:
     """Mirrors internal/core/journal/continue_workflow.go, but for its use of generations."""
 
     def __init__(self, journal, verdict, start):
         self.discarded = set()
+        self.acted_on = set()
+        """The names of a rerun that precede its cut."""
+        self.reopened = set()
+        """The calls and timeouts that a rerun has to name too."""
         self._journal = journal
-        if start in (None, FROM_END):
+        if isinstance(start, Rerun):
+            self._rerun(start, verdict)
+        elif start in (None, FROM_END):
             self._discard(lambda entry: entry.sequence in verdict["discard"])
             if start == FROM_END:
-                self._cut(self._first_input(self.discarded), _REUSABLE)
+                self._cut(self._first_input(self.discarded), _is_reusable)
         else:
             self._discard_from(start)
         self._discard_last_calls()
@@ -121,22 +135,61 @@ class Continuation:
         inputs = enumerate(self._journal.inputs)
         return next((index for index, (outcome, _) in inputs if outcome in entries), None)
 
-    def _cut(self, first, survivors=()):
+    def _cut(self, first, survives=lambda entry: False):
         if first is None:
             return
         inputs = self._journal.inputs
         _, write = inputs[first]
-        kept_turns = [listing for _, listing in inputs].index(write)
+        kept_turns = self._turns_before_write(first)
         for index, (outcome, _) in enumerate(inputs[kept_turns:], kept_turns):
-            if outcome and (outcome.unnamed or (index >= first and outcome.kind not in survivors)):
+            if outcome and (outcome.unnamed or (index >= first and not survives(outcome))):
                 self.discarded.add(outcome)
 
         def follows(entry):
             if entry.kind == "interrupted":
                 return entry.turn > kept_turns
-            return entry.sequence >= write.sequence and entry.kind not in survivors
+            return entry.sequence >= write.sequence and not survives(entry)
 
         self._discard(follows)
+
+    def _turns_before_write(self, index):
+        writes = [write for _, write in self._journal.inputs]
+        return writes.index(writes[index])
+
+    def _rerun(self, names, verdict):
+        """Mirrors continue_rerun.go."""
+        journal = self._journal
+        outcomes = journal.outcomes.values()
+        named = {journal.outcomes[name] for name in names}
+        escaped = {entry for entry in outcomes if entry.sequence in verdict["discard"]}
+        given_up = {entry for entry in outcomes if entry.kind == "interrupted"}
+        turns = {outcome: turn for turn, (outcome, _) in enumerate(journal.inputs, 1)}
+        turns |= {entry: entry.turn for entry in given_up}
+        causes = [
+            turns[entry] - 1
+            for entry in named | (escaped - given_up)
+            if turns.get(entry) and entry.kind != "result" and not self._lost_to_call(entry)
+        ]
+        first = min(causes, default=None)
+        kept_turns = len(journal.inputs) if first is None else self._turns_before_write(first)
+        self.acted_on = {e.path for e in named - escaped if e in turns and turns[e] <= kept_turns}
+        self.discarded = named | escaped
+        stay = {e.path for e in set(outcomes) - self.discarded - given_up if not e.unnamed}
+        self._cut(first, lambda entry: _is_reusable(entry) or entry.path in stay)
+        for entry in self.discarded - named - escaped:
+            if entry in given_up:
+                start = journal.starts.get(entry.path)
+                is_wait = start and start.kind in ("timer", "listen")
+                if not (is_wait and self._lost_to_call(entry)):
+                    self.reopened.add(entry.path)
+            elif entry.within("work.timeout") and all(e.turn != turns[entry] for e in given_up):
+                self.reopened.add(entry.path)
+
+    def _lost_to_call(self, entry):
+        if entry.kind != "interrupted" or not entry.turn:
+            return False
+        winner, _ = self._journal.inputs[entry.turn - 1]
+        return winner is None or not winner.unnamed
 
     def _discard_from(self, name):
         journal = self._journal
@@ -164,12 +217,12 @@ class Continuation:
     def _pending_outcomes(self):
         listed = {outcome for outcome, _ in self._journal.inputs}
 
-        def ends_step(entry):
-            is_result = entry.kind == "result" and not entry.path.endswith("/send")
-            return is_result or entry.kind == "failure"
+        def ends_call(entry):
+            has_sent = entry.kind == "result" and entry.path.endswith("/send")
+            return entry.kind != "interrupted" and not has_sent
 
         unlisted = set(self._journal.outcomes.values()) - listed
-        return sorted(filter(ends_step, unlisted), key=lambda entry: entry.sequence)
+        return sorted(filter(ends_call, unlisted), key=lambda entry: entry.sequence)
 
     def _discard_last_calls(self):
         for entry in reversed(self.kept()):

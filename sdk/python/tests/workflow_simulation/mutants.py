@@ -1,4 +1,4 @@
-"""Each mutant breaks one rule of the engine, through pytest's `monkeypatch`."""
+"""Each mutant breaks one rule of the engine or the node, through pytest's `monkeypatch`."""
 
 import asyncio
 
@@ -12,16 +12,18 @@ from holdfast_sdk._workflow.workflow import Workflow
 from holdfast_sdk._workflow.writes import Writes
 
 from .database import Row
+from .generated import rerun_scenario_of, scenario_of
+from .journal import Continuation
 
 MUTANTS = {}
-"""What the oracle has to report for each mutant, and a seed with which it does."""
+"""What the oracle has to report for each mutant, a seed with which it does, and its scenarios."""
 
 _WRONG_ROWS = "the SQL rows are not those that were delivered"
 
 
-def _mutant(problem, seed):
+def _mutant(problem, seed, scenarios=scenario_of):
     def register(function):
-        MUTANTS[function] = problem, seed
+        MUTANTS[function] = problem, seed, scenarios
         return function
 
     return register
@@ -154,3 +156,19 @@ def a_continue_reruns_an_at_most_once_step_that_was_given_up(patch):
             if "interrupted" in record:
                 record.pop("settlement", None)
         return await original(self, request)
+
+
+def _lose_after_the_cut(patch, *kinds):
+    @_wrap(patch, Continuation, "_cut")
+    def cut(original, self, first, survives=lambda entry: False):
+        original(self, first, lambda entry: survives(entry) and entry.kind not in kinds)
+
+
+@_mutant("a rerun repeated a step that it did not name", seed=0, scenarios=rerun_scenario_of)
+def a_rerun_discards_the_failures_after_its_cut(patch):
+    _lose_after_the_cut(patch, "failure")
+
+
+@_mutant("a race has another winner", seed=0, scenarios=rerun_scenario_of)
+def a_rerun_lets_waits_race_again(patch):
+    _lose_after_the_cut(patch, "timer", "fired", "listen", "received", "joined")

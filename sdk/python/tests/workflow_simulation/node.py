@@ -8,7 +8,7 @@ import itertools
 import math
 from dataclasses import dataclass
 
-from .journal import FROM_END, Continuation, Entry, Journal
+from .journal import FROM_END, Continuation, Entry, Journal, Rerun
 from .waits import offer_of, ready_first
 
 _SHORT_WAIT_MS = 200
@@ -19,6 +19,10 @@ _DEFAULT_ATTEMPTS = 3
 
 class RejectedError(Exception):
     """The node has rejected a continue."""
+
+    def __init__(self, message, missing_names=()):
+        super().__init__(message)
+        self.missing_names = missing_names
 
 
 @dataclass
@@ -42,6 +46,7 @@ class Node:
         self.token = None
         """That of the current lease."""
         self.cancel_reason = None
+        self.verdict = None
         self.permits = {}
         self.values = itertools.count(1)
         self.claimable = asyncio.Event()
@@ -51,7 +56,6 @@ class Node:
         self._attempts = 0
         self._started_ms = self.now_ms
         self._continued = False
-        self._verdict = None
         self._offered = {}
         self._ran_once = set()
         self._room_ms = {}
@@ -82,9 +86,13 @@ class Node:
 
     def continue_job(self, start, include_once):
         """Returns the paths whose outcomes it has discarded."""
-        plan = Continuation(self.journal, self._verdict, start)
-        if start is None and self._verdict["obstacle"]:
-            raise RejectedError(f"{self._verdict['obstacle']} is in the way")
+        plan = Continuation(self.journal, self.verdict, start)
+        if start is None and self.verdict["obstacle"]:
+            raise RejectedError(f"{self.verdict['obstacle']} is in the way")
+        if plan.acted_on:
+            raise RejectedError(f"the workflow has already acted on {plan.acted_on}")
+        if plan.reopened:
+            raise RejectedError("calls that were given up would be reopened", plan.reopened)
         if not include_once and any(entry.once for entry in plan.discarded):
             raise RejectedError("an at-most-once step would run again")
         ended = self.journal.outcomes.keys()
@@ -100,7 +108,7 @@ class Node:
         self._attempts = 0
         self._started_ms = self.now_ms
         self._continued = True
-        if start not in (None, FROM_END):
+        if start not in (None, FROM_END) and not isinstance(start, Rerun):
             self.epoch += 1
             self._continued = bool(self.journal.messages())
         return reopened
@@ -133,8 +141,8 @@ class Node:
         if "result" in outcome:
             self.state = "completed"
         elif "workflow" in outcome:
-            self._verdict = outcome["workflow"]
-            canceled = self.cancel_reason or self._verdict["canceled"]
+            self.verdict = outcome["workflow"]
+            canceled = self.cancel_reason or self.verdict["canceled"]
             self.state = "canceled" if canceled else "failed"
         self.release(self.token)
 

@@ -10,7 +10,7 @@ import math
 from collections import Counter
 from dataclasses import dataclass
 
-from .journal import FROM_END
+from .journal import FROM_END, Rerun
 from .programs import STEPS
 
 _HUNG_SECONDS = 10
@@ -29,6 +29,8 @@ class AttemptWatch:
 
     def __init__(self, oracle, node):
         self.events = []
+        self.winners = {}
+        """The path of the call that has won each race, or None if that took more than a call."""
         self.running = []
         self.knows_of_cancellation = bool(node.cancel_reason)
         self._oracle = oracle
@@ -114,6 +116,8 @@ class Oracle:
         self._due_ms = {}
         self._promised = set()
         """The calls that have had effects, and their results. A plain continue retains them."""
+        self._kept = set()
+        self._kept_winners = {}
 
     def expect(self, condition, problem, detail=""):
         if not condition:
@@ -129,6 +133,7 @@ class Oracle:
         self.counts[f"{kind} functions"] += 1
         self.ran.add(path)
         self._promised.add(("called", kind, path, None if kind == "question" else argument))
+        expect(path not in self._kept, "a rerun repeated a step that it did not name", path)
         stored = path in node.journal.outcomes or f"{path}/send" in node.journal.outcomes
         expect(not stored and path not in self._finished, "a finished step ran again", path)
         if kind in ("once", "limited"):
@@ -152,6 +157,7 @@ class Oracle:
         self._check_rows(events)
         self._check_signals(events)
         self._check_blocks(events)
+        self._check_races(self.watches[-1].winners)
 
     def _check_calls(self, events):
         journal, expect = self._node.journal, self.expect
@@ -197,11 +203,34 @@ class Oracle:
                 is_early = path in ended and round(ended[path].at * 1000) < due_ms
                 self.expect(not is_early, "a timer fired early", path)
 
-    def job_continues(self, start, include_once, reopened):
+    def _check_races(self, winners):
+        for race in winners.keys() & self._kept_winners.keys():
+            self.counts["races after a rerun"] += 1
+            before, after = self._kept_winners[race], winners[race]
+            self.expect(after == before, "a race has another winner", f"{after}, not {before}")
+
+    def must_keep(self, start):
+        """Returns the finished calls that neither the names of a rerun nor the verdict cover."""
+        if not isinstance(start, Rerun):
+            return set()
+        finished, covered = set(), set()
+        for path, entry in self._node.journal.outcomes.items():
+            call = path.removesuffix("/send")
+            if path in start or entry.sequence in self._node.verdict["discard"]:
+                covered.add(call)
+            elif entry.kind != "interrupted" and (call == path or entry.failed):
+                finished.add(call)
+        return finished - covered
+
+    def job_continues(self, start, include_once, reopened, kept):
         """With a starting point or `include_once`, the operator asks for some work to be redone."""
-        how = {None: "plain", FROM_END: "from the end"}.get(start, "from a call")
+        named = "with names" if isinstance(start, Rerun) else "from a call"
+        how = {None: "plain", FROM_END: "from the end"}.get(start, named)
         self.counts[f"continues {how}"] += 1
         self.counts["second continues"] += self._node.life == 3
+        self._kept = kept
+        winners = self.watches[-1].winners
+        self._kept_winners = {race: path for race, path in winners.items() if path in kept}
         self.watches = []
         self.ran = set()
         if include_once:

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from holdfast_sdk import Backoff, StepError
 
-from .world import Calls
+from .world import SIGNAL, Calls
 
 STEPS = ["step", "step", "risky", "risky", "risky", "sql", "sql", "once", "limited"]
 WAITS = ["sleep", "timer", "signal", "timed_signal", "question", "child", "select", "all", "settle"]
@@ -66,9 +66,9 @@ def generate(seed, depth=3):
     return Program(statement(0), shares=rng.random() < 0.5)
 
 
-async def interpret(program, run, world):
+async def interpret(program, run, world, note_winner=lambda race, path: None):
     """Returns the results of the calls, in the order in which the workflow got them."""
-    interpreter = _Interpreter(Calls(run, world), program.shares)
+    interpreter = _Interpreter(Calls(run, world), program.shares, note_winner)
     await interpreter.execute(program.body)
     return list(interpreter.results)
 
@@ -81,10 +81,11 @@ async def collect(awaitables):
 
 
 class _Interpreter:
-    def __init__(self, calls, shares):
+    def __init__(self, calls, shares, note_winner):
         self.results = []
         self._calls = calls
         self._shares = shares
+        self._note_winner = note_winner
         self._counter = itertools.count()
         self._lock = asyncio.Lock()
         self._errors = (StepError, TimeoutError, builtins.ExceptionGroup)
@@ -101,6 +102,13 @@ class _Interpreter:
 
     def _name(self, statement, word):
         return f"{word} {next(self._counter) if self._shares else statement.number}"
+
+    def _only_call_of(self, statement):
+        """Returns the path of a statement that is one call with a fixed name, or None."""
+        if self._shares or statement.kind not in (*STEPS, "timer", "signal", "question", "child"):
+            return None
+        path = self._calls.path_of(self._name(statement, statement.kind))
+        return f"{path}/{SIGNAL}" if statement.kind == "signal" else path
 
     def _argument(self):
         return tuple(self.results) if self._shares else ()
@@ -161,8 +169,9 @@ class _Interpreter:
 
     async def _select(self, statement):
         futures = await self._futures(statement)
-        for _ in range(1 + statement.number % 2):
+        for place in range(1 + statement.number % 2):
             winner = await self._calls.run.select(*futures)
+            self._note_winner((statement.number, place), self._calls.path_of_future(winner))
             futures.remove(winner)
             await self._read(winner)
 
@@ -196,6 +205,8 @@ class _Interpreter:
     async def _race(self, statement):
         tasks = self._start(statement.parts)
         done, losers = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        winner = statement.parts[min(map(tasks.index, done))]
+        self._note_winner(statement.number, self._only_call_of(winner))
         for task in losers:
             task.cancel()
         for task in done:

@@ -82,8 +82,9 @@ class Trial:
 
     def continue_job(self, start=None, include_once=False):
         """It is a week since the job has ended. Raises RejectedError."""
+        kept = self.oracle.must_keep(start)
         reopened = self.node.continue_job(start, include_once)
-        self.oracle.job_continues(start, include_once, reopened)
+        self.oracle.job_continues(start, include_once, reopened, kept)
 
 
 def play(scenario, seed, faults):

@@ -35,6 +35,10 @@ class _World:
         if self._observed and not self._host.is_over:
             self._host.watch.observe(event)
 
+    def note_winner(self, race, path):
+        if self._observed and not self._host.is_over:
+            self._host.watch.winners[race] = path
+
     async def act(self, kind, path, argument):
         with self._host.watch.function(kind, path, argument) as function:
             try:

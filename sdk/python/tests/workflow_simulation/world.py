@@ -62,9 +62,16 @@ class Calls:
         self._world = world
         self._futures = {}
 
+    def path_of(self, name):
+        return _prefix.get() + name
+
+    def path_of_future(self, future):
+        _, name = self._futures[future]
+        return self.path_of(name)
+
     def _observe(self, what, kind, name, value=None):
         now = self.run.now().timestamp()
-        self._world.observe(Event(what, kind, _prefix.get() + name, value, now))
+        self._world.observe(Event(what, kind, self.path_of(name), value, now))
 
     async def _outcome(self, kind, name, awaitable, errors=StepError):
         try:
@@ -79,7 +86,7 @@ class Calls:
         return value
 
     async def step(self, name, argument=(), kind="step", **options):
-        path = _prefix.get() + name
+        path = self.path_of(name)
         self._observe("called", kind, name, argument)
         if kind == "once":
             options |= {"once": True, "attempts": 1}
@@ -93,7 +100,7 @@ class Calls:
         return await self._outcome(kind, name, step)
 
     async def ask(self, name, timeout):
-        path = _prefix.get() + name
+        path = self.path_of(name)
 
         async def send(number):
             await self._world.act("question", path, number)
