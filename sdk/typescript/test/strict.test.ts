@@ -73,7 +73,7 @@ void describe("strict", { concurrency: 4 }, () => {
       await run.step("batch", () => outside());
     };
     const message = await diverge(new Fixture(t, [node()]), handler, handler);
-    assert.match(message ?? "", /did not call "send".* step "batch" left that to a queue or listener/);
+    assert.match(message ?? "", /did not call "send".* step "batch" left that to a queue or listener.*job restart/);
   });
 
   test("a wait without a context wins its race against a step again", async (t) => {

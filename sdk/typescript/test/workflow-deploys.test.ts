@@ -36,7 +36,7 @@ const deploys = Object.entries<Deploy>({
   "inside-a-timeout": { code: (run) => run.timeout("limit", dayMs, () => original(run)) },
   guarded: { code: guarded, version: 2 },
   "input-and-version": { code: withAnotherInput, version: 2, warning: /"c" was recorded with another input/ },
-  input: { code: withAnotherInput, divergence: /raise the version/, lenient: true },
+  input: { code: withAnotherInput, divergence: /its fields, raise the version. Read settings/, lenient: true },
   renamed: { code: (run) => stages(run, "az", "c"), divergence: /expected step 'b' in turn 0, but found step 'z'/ },
   inserted: { code: (run) => stages(run, "n", "ab", "c"), divergence: /found step 'n' in turn 0/, lenient: true },
   appended: {

@@ -2,7 +2,7 @@
 import { displayPath, nameOf } from "../jobs/path.js";
 import { handled, Parked } from "../runtime/aborts.js";
 import { codes } from "../values/codes.js";
-import { describe, isFinal } from "../values/failure.js";
+import { describe, ifUndone, isFinal } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
 import type { Cancellation } from "./cancellation.js";
 import type { Context, Frame } from "./context.js";
@@ -202,7 +202,7 @@ export class Replay {
     const step = this.#skippedStepAround(missing);
     const strayed = step
       ? `. If the finished step "${displayPath(step)}" left that to a queue or listener, wrap the task in ` +
-        "AsyncResource.bind, and run `holdfast job release --lenient` for this job"
+        `AsyncResource.bind, and run \`holdfast job release --lenient\` for this job. ${ifUndone}`
       : "";
     const message = describe(`${subject} did not ${expected} as it had before, but ${found}${hurried}${strayed}`);
     this.#attempt.fault({ code: codes.replayDiverged, message });

@@ -4,7 +4,7 @@ import type { Unhandled } from "../jobs/rejections.js";
 import { handled, Parked } from "../runtime/aborts.js";
 import { type Code, codes } from "../values/codes.js";
 import { Snooze, StepError } from "../values/errors.js";
-import { describe, hasOtherErrors } from "../values/failure.js";
+import { describe, hasOtherErrors, ifUndone } from "../values/failure.js";
 import type { Change } from "../values/round-trip.js";
 import type { Context, Frame } from "./context.js";
 import type { Ticket } from "./order.js";
@@ -82,8 +82,8 @@ export class Warnings {
     const problem = `the replay has no time for the native timer that began with "${displayPath(path)}"`;
     const advice = "use the call's timeoutMs instead, or move the timer into a step";
     if (this.#attempt.rules.strict && !canceled) {
-      const message = describe(`${problem}: ${advice}, and run \`holdfast job release --lenient\` for this job`);
-      this.#attempt.fault({ code: codes.replayDiverged, message });
+      const message = `${problem}: ${advice}, and run \`holdfast job release --lenient\` for this job. ${ifUndone}`;
+      this.#attempt.fault({ code: codes.replayDiverged, message: describe(message) });
     } else {
       this.add(codes.replayTimeout, `${problem}, and may take another path: ${advice}`);
     }

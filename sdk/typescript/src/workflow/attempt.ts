@@ -16,7 +16,7 @@ const maxInputs = 90;
 /** A shorter wait stays in the worker, which changes no result. */
 const shortWaitMs = 200;
 const keptAdvice =
-  "accept its result with `job release --lenient`, or cancel with --force and continue --from it, " +
+  "To run it again, cancel with --force and continue --from it, " +
   "which repeats it, all later steps and any still running, with new idempotency keys";
 
 export class Attempt {

@@ -3,7 +3,7 @@
 import { displayPath } from "../jobs/path.js";
 import { runtime } from "../runtime/runtime.js";
 import { codes } from "../values/codes.js";
-import { describe } from "../values/failure.js";
+import { describe, ifUndone } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
 import { type Call, describeCalls, onlyIn } from "./calls.js";
 import type { Host } from "./host.js";
@@ -14,7 +14,13 @@ import { type Observer, Workflow } from "./workflow.js";
 const { bun, deno, node } = process.versions;
 export const runtimeVersion = `${runtime} ${parseInt(bun ?? deno ?? node)}`;
 
-const inputAdvice = "get times and random values from a step, or after a deploy raise the version";
+const callsAdvice = "After a deploy, raise the version and branch on run.handlerVersion, or roll back";
+const inputAdvice =
+  "After a deploy that changes an input or its fields, raise the version. " +
+  "Read settings, times and random values inside a step";
+/** Any other remedy would serve some items twice, and others never. */
+const itemsAdvice = "If the items of its map have moved, deploy code that restores their order instead";
+const lenientAdvice = `If the change is harmless, run \`job release --lenient\`. ${ifUndone}`;
 const unobserved: Observer = { warnings: { add: () => undefined }, fault: () => undefined };
 
 export class Replay {
@@ -150,11 +156,12 @@ export class Replay {
     const [version = "", digest] = this.workflow.journal.get(call.path)?.digest?.split(":") ?? [];
     if (!digest || !call.digest || digest === call.digest) return;
     const problem = `${call.type} "${call.path}" was recorded with another input`;
-    if (Number(version) === this.#host.registration.version) this.#diverge(`${problem}: ${advice}`);
+    if (call.item) advice += `. ${itemsAdvice}`;
+    if (Number(version) === this.#host.registration.version) this.#diverge(problem, advice);
     else this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
   }
 
-  #diverge(problem: string): void {
+  #diverge(problem: string, advice = callsAdvice): void {
     const { workflow } = this;
     this.mismatch ??= problem;
     if (this.#without || !workflow.job.strict) {
@@ -164,6 +171,6 @@ export class Replay {
     if (workflow.ending?.how === "threw") problem += `. The workflow has thrown: ${describe(workflow.ending.value)}`;
     if (this.#runtime !== runtimeVersion)
       problem += `. It was recorded by ${this.#runtime}, and this worker has ${runtimeVersion}`;
-    workflow.stop(codes.replayDiverged, `${problem}. If the change is harmless, run \`job release --lenient\``);
+    workflow.stop(codes.replayDiverged, `${problem}. ${advice}. ${lenientAdvice}`);
   }
 }
