@@ -21,6 +21,10 @@ function charge(item: string): string {
   return "receipt-1";
 }
 
+function ship(item: string): void {
+  effects.push(`ship ${item}`);
+}
+
 // region order
 const order = app.workflow("order", { version: 2 }, async (run, item: string) => {
   if (run.handlerVersion >= 2) await run.step("check fraud", () => checkFraud(item));
@@ -28,6 +32,16 @@ const order = app.workflow("order", { version: 2 }, async (run, item: string) =>
   return run.waitFor<string>("shipped");
 });
 // endregion
+
+let cutover = new Date("2100-01-01T00:00:00Z");
+
+const delivery = app.workflow("delivery", async (run, item: string) => {
+  // region cutover
+  await run.waitFor("paid");
+  if (run.now() >= cutover) await run.step("check fraud", () => checkFraud(item));
+  await run.step("ship", () => ship(item));
+  // endregion
+});
 
 work(app);
 
@@ -43,4 +57,17 @@ test("new orders take the new path", async () => {
   await app.signal(job.id, "shipped", "today");
   assert.equal(await order.result(job.id), "today");
   assert.deepEqual(effects, ["check book", "charge book"]);
+});
+
+test("a running job gets the new step after the cutover", async () => {
+  effects.length = 0;
+  const early = await delivery.submit("pen");
+  const late = await delivery.submit("ink");
+  await suspended(app, late.id);
+  await app.signal(early.id, "paid");
+  await delivery.result(early.id);
+  cutover = new Date();
+  await app.signal(late.id, "paid");
+  await delivery.result(late.id);
+  assert.deepEqual(effects, ["ship pen", "check ink", "ship ink"]);
 });
