@@ -67,7 +67,7 @@ test("an early signal that is taken after the cutover leads to the new step", as
   assert.deepEqual(service.effects, bothChecked);
 });
 
-for (const [repair, options] of Object.entries({ continue: {} })) {
+for (const [repair, options] of Object.entries({ continue: {}, rerun: { rerun: ["ship *"] } })) {
   test(`a ${repair} after the cutover keeps the branch that the job has taken`, async () => {
     service.down = ["ship 0"];
     const id = await start();

@@ -66,6 +66,19 @@ test("only the run that succeeds commits, after a retry and a continue", async (
   assert.deepEqual([await app.result(id), await booked(id)], [3, [3]]);
 });
 
+test("a rerun of a step that has committed returns its stored result", async () => {
+  service.down = ["pay"];
+  const id = await h.start(async (run) => {
+    const amount = (await service.step(run, "pay").catch(() => undefined)) ? 2 : 1;
+    const result = await run.sqlStep("book", postgres.admin, (tx) => book(tx, run, amount), { input: amount });
+    return amount === 2 ? result : decline();
+  });
+  await h.failure(id);
+  service.repair();
+  await app.continueJob(id, { rerun: ["pay", "book"] });
+  assert.deepEqual([await app.result(id), await booked(id)], [1, [1]]);
+});
+
 test("a step that was given up writes nothing, although its function returns", async () => {
   const id = await h.start((run) => {
     const slow = async (tx: Tx, step: Step) => {

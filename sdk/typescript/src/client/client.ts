@@ -388,12 +388,22 @@ export class Client {
   /**
    * Resumes a failed, canceled or abandoned job after its last completed step. `fromStep` is the path of a step, which
    * runs again with everything after it.
+   *
+   * `rerun` has the paths of a workflow's failed calls, in which `*` matches any text. They run again even if the
+   * workflow has caught their errors, and all other results and the idempotency keys are kept. An exact path may also
+   * name a finished step that followed them, such as a report.
    */
-  async continueJob(id: string, options: RestartOptions & { fromStep?: string } = {}): Promise<Job> {
-    const { fromStep, includeOnce, reason, signal } = options;
-    checkNames("continueJob", options, ["fromStep", "includeOnce", "reason"]);
+  async continueJob(
+    id: string,
+    options: RestartOptions & { fromStep?: string; rerun?: readonly string[] } = {},
+  ): Promise<Job> {
+    const { fromStep, rerun, includeOnce, reason, signal } = options;
+    checkNames("continueJob", options, ["fromStep", "rerun", "includeOnce", "reason"]);
     if (fromStep === "") throw new TypeError("fromStep must not be empty: omit it to keep all steps");
-    return continueJob(this.transport, id, { from: fromStep, include_once: includeOnce, reason }, signal);
+    if (rerun !== undefined && (!Array.isArray(rerun) || rerun.length === 0))
+      throw new TypeError('rerun must be an array of one or more names, such as ["pay *"]');
+    const how = { from: fromStep, rerun: rerun && { names: rerun }, include_once: includeOnce, reason };
+    return continueJob(this.transport, id, how, signal);
   }
 
   /** Like `continueJob`, but discards all that the job has recorded. */

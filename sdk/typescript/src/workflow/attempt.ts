@@ -1,4 +1,5 @@
 // One attempt at a workflow: replays its journal, and then chooses and stores each new input.
+import { displayPath } from "../jobs/path.js";
 import { Parked } from "../runtime/aborts.js";
 import { shortLived } from "../runtime/garbage.js";
 import { describe } from "../values/failure.js";
@@ -15,9 +16,13 @@ import { fitting, type Question, Writes } from "./writes.js";
 const maxInputs = 90;
 /** A shorter wait stays in the worker, which changes no result. */
 const shortWaitMs = 200;
-const keptAdvice =
-  "To run it again, cancel with --force and continue --from it, " +
-  "which repeats it, all later steps and any still running, with new idempotency keys";
+
+function keptStepAdvice(path: string): string {
+  const name = displayPath(path);
+  const quoted = /^[\w./-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  const commands = `\`job cancel --force\` and \`job continue --rerun ${quoted}\``;
+  return `After a deploy, raise the version. After a repair, run the step again with ${commands}`;
+}
 
 export class Attempt {
   readonly replay: Replay;
@@ -131,7 +136,7 @@ export class Attempt {
   async #storePending(): Promise<void> {
     const [call, outcome] = [...this.#workflow.pending].reduce((a, b) => (b[1].sequence < a[1].sequence ? b : a));
     // A mismatch must not be stored, or no rollback of the deploy could replay the job.
-    this.replay.compareInput(call, keptAdvice);
+    this.replay.compareInput(call, call.type === "step" ? keptStepAdvice(call.path) : undefined);
     this.replay.compareOutcome(call, outcome);
     this.#host.proceed();
     this.#host.changed();

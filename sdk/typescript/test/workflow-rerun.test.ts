@@ -1,0 +1,323 @@
+// Repairs of workflows that have caught the errors of their steps, on a real node.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { StepOptions, SubmitOptions, WorkflowRun } from "holdfast-sdk";
+import { call, eventually } from "./helpers.js";
+import { dayMs, decline, Harness, type Program } from "./workflow-helpers.js";
+
+const h = new Harness();
+const { app, service } = h;
+const people = [0, 1, 2, 3, 4];
+const unpaid = ["pay 1", "pay 3"];
+/** A failed attempt leaves the job waiting for the operator. */
+const retrying = { attempts: 5, backoff: { firstMs: dayMs } };
+
+function succeeds(outcome: PromiseLike<unknown>): PromiseLike<boolean> {
+  return outcome.then(
+    () => true,
+    () => false,
+  );
+}
+
+function conclude(successes: boolean[]): void {
+  if (successes.includes(false)) decline();
+}
+
+async function forEveryone(act: (person: number) => PromiseLike<unknown>): Promise<boolean[]> {
+  const successes = [];
+  for (const person of people) successes.push(await succeeds(act(person)));
+  return successes;
+}
+
+function payroll(run: WorkflowRun, options?: () => StepOptions): Promise<boolean[]> {
+  return forEveryone((person) => service.step(run, `pay ${person}`, options?.()));
+}
+
+function cardOrInvoice(run: WorkflowRun): Promise<string> {
+  return service.step(run, "card").catch(() => service.step(run, "invoice"));
+}
+
+/** Repairs the service, which then lists only later effects, but remembers all keys. */
+function endOutage(): void {
+  service.repair();
+  service.effects = [];
+}
+
+/** Returns a job that has failed during an outage of some steps. */
+async function failed(down: string[], program: Program, options: SubmitOptions = retrying): Promise<string> {
+  service.down = down;
+  const id = await h.start(program, options);
+  await h.failure(id);
+  endOutage();
+  return id;
+}
+
+function rerun(id: string, ...names: string[]): Promise<unknown> {
+  return app.continueJob(id, { rerun: names });
+}
+
+/** Asserts that the job completes, that only these steps have run since the outage, and that no key has changed. */
+async function completesWith(id: string, effects: string[]): Promise<void> {
+  await app.result(id);
+  assert.deepEqual([service.effects, service.withNewKeys], [effects, []]);
+}
+
+async function divergence(id: string): Promise<string> {
+  await eventually(async () => (await app.get(id)).error?.code === "replay_diverged");
+  return h.attemptError(id);
+}
+
+function forceCancel(id: string): Promise<string> {
+  return h.cli("cancel", "--force", "--wait", id);
+}
+
+// A loop.
+
+const loop: Program = (run) => payroll(run).then(conclude);
+
+test("a pattern reruns only the failures, and a wrong name changes nothing", async () => {
+  const id = await failed(unpaid, loop);
+  await assert.rejects(app.continueJob(id), /--rerun.*"pay 1"/);
+  await assert.rejects(rerun(id, "pay *", "pya 1"), /has no failure that matches "pya 1"/);
+  await assert.rejects(rerun(id, "pay *", "pay 0"), /has already acted on the outcome of "pay 0"/);
+  await assert.rejects(rerun(id, "pay 4"), /has already acted on the outcome of "pay 4"/);
+  await assert.rejects(rerun(id, "*"), /matches every failure/);
+  await assert.rejects(app.continueJob(id, { rerun: unpaid, fromStep: "pay 0" }), { code: "InvalidArgument" });
+  for (const names of [[], "pay *", new Set(unpaid)])
+    await assert.rejects(app.continueJob(id, { rerun: names as never }), /rerun must be an array/);
+  await rerun(id, "pay *");
+  await completesWith(id, unpaid);
+});
+
+for (const [first = "", second = ""] of [unpaid, unpaid.toReversed()]) {
+  test(`a rerun of ${first} keeps the failure of ${second}`, async () => {
+    const id = await failed(unpaid, loop);
+    await rerun(id, first);
+    await h.failure(id);
+    await rerun(id, second);
+    await completesWith(id, [first, second]);
+  });
+}
+
+test("a plain job is rejected", async () => {
+  service.down = unpaid;
+  h.work();
+  const { id } = await app.submit("plain", null, h.running(loop));
+  await h.failure(id);
+  await assert.rejects(rerun(id, "pay *"), /is not a workflow/);
+});
+
+test("at-most-once steps need includeOnce", async () => {
+  const id = await failed(unpaid, (run) => payroll(run, () => ({ once: true })).then(conclude));
+  await assert.rejects(rerun(id, "pay *"), /--include-once/);
+  await app.continueJob(id, { rerun: ["pay *"], includeOnce: true });
+  await completesWith(id, unpaid);
+});
+
+test("each wait keeps its signal", async () => {
+  const id = await failed(unpaid, async (run) => {
+    for (const person of people) await h.send(run, "go", `pay ${person}`);
+    const payNext = async () => service.step(run, await run.waitFor<string>("go"));
+    conclude(await forEveryone((index) => run.scope(`round ${index}`, payNext)));
+  });
+  await rerun(id, "round */pay *");
+  await completesWith(id, unpaid);
+});
+
+test("failed children resume after their finished steps", async () => {
+  const child = h.running(async (run, person: number) => {
+    await service.step(run, `prepare ${person}`);
+    await service.step(run, `pay ${person}`);
+  });
+  const id = await failed(unpaid, async (run) => {
+    conclude(await forEveryone((person) => run.spawn(`child ${person}`, "workflow", person, child)));
+  });
+  await rerun(id, "child *");
+  await app.result(id);
+  assert.deepEqual([service.effects.toSorted(), service.withNewKeys], [unpaid, []]);
+});
+
+// Later steps that have used the outcomes.
+
+for (const named of [[], ["report"]]) {
+  test(`a finished report ${named.length > 0 ? "runs again if it is named" : "is kept"}`, async () => {
+    const id = await failed(unpaid, async (run) => {
+      const paid = await payroll(run);
+      await service.step(run, "report");
+      conclude(paid);
+    });
+    await rerun(id, "pay *", ...named);
+    await completesWith(id, [...unpaid, ...named]);
+  });
+}
+
+test("a kept step with another input stops the job, and its advice repairs that", async () => {
+  const report = "today's a/b report";
+  const id = await failed(unpaid, async (run) => {
+    const paid = await payroll(run);
+    await service.step(run, report, { input: paid });
+    await service.step(run, "archive");
+    conclude(paid);
+  });
+  await rerun(id, "pay *");
+  assert.match(await divergence(id), /`job cancel --force` and `job continue --rerun 'today'\\''s a\/b report'`/);
+  await forceCancel(id);
+  await h.cli("continue", "--rerun", report, id);
+  await completesWith(id, [...unpaid, report]);
+});
+
+test("a failure that has escaped needs no name", async () => {
+  const id = await failed(["pay"], async (run) => {
+    const payment = service.step(run, "pay");
+    await service.step(run, "report", { input: await succeeds(payment) });
+    await payment;
+  });
+  await rerun(id, "report");
+  await completesWith(id, ["pay", "report"]);
+});
+
+test("a lenient job accepts kept steps whose input is the time", async () => {
+  const id = await failed(unpaid, (run) => payroll(run, () => ({ input: run.now().getTime() })).then(conclude));
+  await rerun(id, "pay *");
+  assert.match(await divergence(id), /"pay 2" was recorded with another input.*--lenient/);
+  await h.cli("release", "--lenient", id);
+  await completesWith(id, unpaid);
+});
+
+test("a map over the successes stops until its items have their old order", async () => {
+  let order = people;
+  const id = await failed(unpaid, async (run) => {
+    const paid = await payroll(run);
+    const recipients = order.filter((person) => paid[person]);
+    const mail = (input: number) => run.step("mail", () => service.effects.push(`mail ${input}`), { input });
+    await run.map("mails", recipients, mail, { limit: 1 });
+    conclude(paid);
+  });
+  await rerun(id, "pay *");
+  assert.match(await divergence(id), /"mails\/1\/mail" was recorded with another input.*restores their order/);
+  order = [0, 2, 4, 1, 3];
+  await h.cli("release", id);
+  await completesWith(id, [...unpaid, "mail 1", "mail 3"]);
+});
+
+test("a map that skips the failures keeps its indexes, even without inputs", async () => {
+  const id = await failed(unpaid, async (run) => {
+    const paid = await payroll(run);
+    const mail = async (person: number) => {
+      if (paid[person]) await run.step("mail", () => service.effects.push(`mail ${person}`));
+    };
+    await run.map("mails", people, mail, { limit: 1 });
+    conclude(paid);
+  });
+  await rerun(id, "pay *");
+  await completesWith(id, [...unpaid, "mail 1", "mail 3"]);
+});
+
+// Fallbacks and undos.
+
+for (const step of ["reserve", "ship"]) {
+  test(`a rerun of ${step} keeps the failure that a fallback has replaced`, async () => {
+    const id = await failed([step, "card"], async (run) => {
+      const reserved = await succeeds(service.step(run, "reserve"));
+      await cardOrInvoice(run);
+      conclude([reserved, await succeeds(service.step(run, "ship"))]);
+    });
+    await rerun(id, step);
+    await completesWith(id, [step]);
+  });
+}
+
+test("a step that has timed out is reopened only if it is named", async () => {
+  let timeoutMs = 1;
+  service.stalled = ["card"];
+  const id = await failed(["reserve"], async (run) => {
+    const reserved = await succeeds(service.step(run, "reserve"));
+    await run.timeout("limit", timeoutMs, () => service.step(run, "card")).catch(() => service.step(run, "invoice"));
+    conclude([reserved]);
+  });
+  timeoutMs = dayMs;
+  await assert.rejects(rerun(id, "reserve"), /would reopen "card"/);
+  await rerun(id, "reserve", "card");
+  await completesWith(id, ["reserve", "card"]);
+});
+
+test("a race after the cut keeps its winner", async () => {
+  const id = await failed(["reserve"], async (run) => {
+    const reserved = await succeeds(service.step(run, "reserve"));
+    const { key } = await run.select({ coupon: run.onSignal("coupon"), late: run.timer("late", dayMs) });
+    await service.step(run, `after ${key}`);
+    await h.send(run, "coupon", "too late");
+    conclude([reserved]);
+  });
+  await rerun(id, "reserve");
+  await completesWith(id, ["reserve"]);
+});
+
+test("the plan warns of an undo that has followed the failure", async () => {
+  const id = await failed(["ship"], async (run) => {
+    await service.step(run, "charge");
+    await service.step(run, "ship").catch(() => service.step(run, "refund").then(decline));
+  });
+  const preview = await call(h.node, "PreviewContinue", { process_id: id, how: { rerun: { names: ["ship"] } } });
+  assert.match(preview, /may have undone it.*refund/);
+  await rerun(id, "ship");
+  await completesWith(id, ["ship"]);
+});
+
+// Errors of the workflow's own, which leave no verdict.
+
+async function shipOrThrow(run: WorkflowRun): Promise<void> {
+  await service.step(run, "charge");
+  if (!(await succeeds(service.step(run, "ship")))) throw new Error("cannot ship");
+}
+
+test("after the last attempt, only a rerun repeats the failed step", async () => {
+  const id = await failed(["ship"], shipOrThrow, { attempts: 1 });
+  await app.continueJob(id);
+  assert.match(await h.failure(id), /cannot ship/);
+  await rerun(id, "ship");
+  await completesWith(id, ["ship"]);
+});
+
+test("a workflow that is retrying has to be canceled first", async () => {
+  service.down = ["ship"];
+  const id = await h.start(shipOrThrow, retrying);
+  await h.attemptError(id);
+  endOutage();
+  await assert.rejects(rerun(id, "ship"), { definite: true });
+  await forceCancel(id);
+  await rerun(id, "ship");
+  await completesWith(id, ["ship"]);
+});
+
+test("a bug after a fallback needs only a continue", async () => {
+  const checkout: Program = async (run) => {
+    await cardOrInvoice(run);
+    if (service.down.length > 0) throw new TypeError("no address");
+    await service.step(run, "ship");
+  };
+  const id = await failed(["card"], checkout, { attempts: 1 });
+  await app.continueJob(id);
+  await completesWith(id, ["ship"]);
+});
+
+test("a job that has undone its work after a bug is advised to restart", async () => {
+  let corrected = false;
+  const id = await h.start(async (run) => {
+    await service.step(run, "start vm");
+    try {
+      if (!corrected) throw new TypeError("no dataset");
+      await service.step(run, "train");
+    } finally {
+      await run.cleanup(() => service.step(run, "stop vm"));
+    }
+  }, retrying);
+  await h.attemptError(id);
+  corrected = true;
+  await h.cli("release", id);
+  assert.match(await divergence(id), /branch on run\.handlerVersion.*--lenient.*--force` and `job restart`/);
+  await forceCancel(id);
+  await app.restart(id);
+  await app.result(id);
+  assert.deepEqual(service.effects, ["start vm", "stop vm", "start vm", "train", "stop vm"]);
+});
