@@ -5,24 +5,26 @@ import { test } from "node:test";
 import { mutants } from "./workflow-simulation/mutants.js";
 import { range } from "./workflow-simulation/random.js";
 import { load, replay } from "./workflow-simulation/recordings.js";
-import { programOf, scenarioOf } from "./workflow-simulation/scenario.js";
+import { batchOf, programOf, scenarioOf } from "./workflow-simulation/scenario.js";
 import { playWithFaults, ViolationError } from "./workflow-simulation/trial.js";
 
-for (const seed of range(0, Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 8)))
+for (const seed of range(0, Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 8))) {
   test(`generated workflow ${seed} survives every fault`, () => playWithFaults(scenarioOf(programOf(seed)), seed));
+  test(`generated batch ${seed} survives reruns`, () => playWithFaults(batchOf(programOf(seed)), seed, { stride: 5 }));
+}
 
 test("the journals of an earlier engine replay", async () => {
   const file = new URL("../../test/testdata/workflow-journals.jsonl", import.meta.url);
   for (const recording of load(file)) await replay(recording);
 });
 
-for (const [name, { problem, seed: firstSeed, apply }] of Object.entries(mutants)) {
+for (const [name, { problem, seed: firstSeed, scenario = scenarioOf, apply }] of Object.entries(mutants)) {
   test(`the oracle notices that ${name}`, async (t) => {
     t.after(apply());
     // A change to the engine may shift the races, so that it takes a later seed.
     for (const seed of range(firstSeed, firstSeed + 300)) {
       try {
-        await playWithFaults(scenarioOf(programOf(seed)), seed, { stride: 5 });
+        await playWithFaults(scenario(programOf(seed)), seed, { stride: 5 });
       } catch (error) {
         if (!(error instanceof ViolationError)) throw error;
         if (!error.message.startsWith(problem)) continue;

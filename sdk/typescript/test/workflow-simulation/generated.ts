@@ -6,7 +6,7 @@
 import { Counts } from "./oracle.js";
 import { describeProgram } from "./programs.js";
 import { range } from "./random.js";
-import { programOf, scenarioOf } from "./scenario.js";
+import { batchOf, programOf, scenarioOf } from "./scenario.js";
 import { playWithFaults, ViolationError } from "./trial.js";
 
 const [from = NaN, to = NaN, stride, mixes] = process.argv.slice(2).map(Number);
@@ -17,6 +17,7 @@ for (const seed of range(from, to)) {
   const program = programOf(seed);
   try {
     await playWithFaults(scenarioOf(program), seed, { stride, mixes, counts });
+    await playWithFaults(batchOf(program), seed, { stride, mixes, counts });
   } catch (error) {
     if (!(error instanceof ViolationError)) throw error;
     counts.add("violations");

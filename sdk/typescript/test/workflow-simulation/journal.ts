@@ -4,6 +4,13 @@ import type * as wire from "../../src/values/wire.js";
 
 export const fromEnd = "work.end";
 
+/** The argument of --from, the names of --rerun, or undefined for a plain continue. */
+export type Start = string | string[] | undefined;
+
+export function isFromCall(start: Start): start is string {
+  return typeof start === "string" && start !== fromEnd;
+}
+
 const startTypes = { retry: "step", timer: "timer", listen: "signal", question: "question", spawn: "child" } as const;
 const outcomeTypes = {
   result: "step",
@@ -59,6 +66,21 @@ export class Entry {
     return this.path.startsWith("work.");
   }
 
+  get isTimeout(): boolean {
+    return this.path.startsWith("work.timeout/");
+  }
+
+  get sendsQuestion(): boolean {
+    return this.kind === "result" && this.path.endsWith("/send");
+  }
+
+  /** Reports whether a name of --rerun selects it. */
+  matches(name: string): boolean {
+    if (this.failed || (this.isTimeout && name.startsWith("work.timeout/")))
+      return new RegExp(`^${name.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(this.path);
+    return (this.kind === "result" || this.kind === "fired") && this.path === name && !this.sendsQuestion;
+  }
+
   isWithin(name: string): boolean {
     return `${this.path}/`.startsWith(`${name}/`);
   }
@@ -97,24 +119,35 @@ export class Journal {
     return this.entries.filter(({ kind }) => kind !== "signal").map((entry) => entry.message());
   }
 
+  /** Returns the turn that an outcome has begun or was given up in, or 0 if it is pending. */
+  turnOf(entry: Entry): number {
+    return entry.turn || this.inputs.findIndex(({ outcome }) => outcome === entry) + 1;
+  }
+
+  isPending(entry: Entry): boolean {
+    return entry.done && entry.kind !== "interrupted" && !entry.sendsQuestion && this.turnOf(entry) === 0;
+  }
+
   has(kind: Kind): boolean {
     return this.entries.some((entry) => entry.kind === kind);
   }
 }
 
-/** Mirrors internal/core/journal/continue_workflow.go, but for its use of generations. */
+/** Mirrors internal/core/journal/continue_workflow.go and continue_rerun.go, but for generations and late children. */
 export class Continuation {
   readonly discarded = new Set<Entry>();
+  rejected = false;
   readonly #journal: Journal;
 
-  constructor(journal: Journal, verdict: wire.WorkflowEnd, start: string | undefined) {
+  constructor(journal: Journal, verdict: wire.WorkflowEnd, start: Start) {
     this.#journal = journal;
-    if (start && start !== fromEnd) this.#discardFrom(start);
+    if (isFromCall(start)) this.#discardFrom(start);
     else this.#discard(({ sequence }) => verdict.discard.includes(sequence));
     if (start === fromEnd) {
       const first = journal.inputs.findIndex(({ outcome }) => outcome && this.discarded.has(outcome));
-      this.#cut(first, reusable);
+      this.#cut(first, ({ kind }) => reusable.includes(kind));
     }
+    if (Array.isArray(start)) this.rejected = !this.#rerun(start);
     this.#discardLastCalls();
     this.#resetUnfinished();
   }
@@ -127,18 +160,54 @@ export class Continuation {
     for (const entry of this.#journal.entries.filter(isUnwanted)) this.discarded.add(entry);
   }
 
-  #cut(first: number, survivors: Kind[] = []): void {
+  #cut(first: number, survives: (entry: Entry) => boolean = () => false): void {
     const { inputs } = this.#journal;
     const write = inputs[first]?.write;
     if (!write) return;
-    const keptTurns = inputs.findIndex((input) => input.write === write);
+    const keptTurns = this.#turnsBeforeWrite(first);
     for (const [index, { outcome }] of inputs.entries()) {
       if (!outcome || index < keptTurns) continue;
-      if (outcome.unnamed || (index >= first && !survivors.includes(outcome.kind))) this.discarded.add(outcome);
+      if (outcome.unnamed || (index >= first && !survives(outcome))) this.discarded.add(outcome);
     }
-    this.#discard(({ kind, turn, sequence }) =>
-      kind === "interrupted" ? turn > keptTurns : sequence >= write.sequence && !survivors.includes(kind),
+    this.#discard((entry) =>
+      entry.kind === "interrupted" ? entry.turn > keptTurns : entry.sequence >= write.sequence && !survives(entry),
     );
+  }
+
+  #turnsBeforeWrite(index: number): number {
+    const { inputs } = this.#journal;
+    return inputs[index] ? inputs.findIndex(({ write }) => write === inputs[index]?.write) : inputs.length;
+  }
+
+  /** Adds to the verdict's entries, which are already discarded. Reports whether the names are accepted. */
+  #rerun(names: string[]): boolean {
+    const journal = this.#journal;
+    const named = journal.entries.filter((entry) => names.some((name) => entry.matches(name)));
+    const causes = [...named, ...[...this.discarded].filter(({ kind }) => kind !== "interrupted")];
+    const cutting = causes.filter((entry) => (entry.failed || entry.unnamed) && !this.#lostToCall(entry));
+    const first = Math.min(...cutting.map((entry) => journal.turnOf(entry) || Infinity)) - 1;
+    const keptTurns = this.#turnsBeforeWrite(first);
+    this.#discard((entry) => named.includes(entry) && (journal.isPending(entry) || journal.turnOf(entry) > keptTurns));
+    const withdrawn = named.filter((entry) => this.discarded.has(entry));
+    if (!names.every((name) => withdrawn.some((entry) => entry.matches(name)))) return false;
+    this.#discard(({ kind, path }) => kind === "timer" && withdrawn.some((entry) => entry.path === path));
+
+    const covered = new Set(this.discarded);
+    const outcomes = this.kept.filter(({ done, kind, unnamed }) => done && kind !== "interrupted" && !unnamed);
+    this.#cut(first, ({ kind, path }) => reusable.includes(kind) || outcomes.some((entry) => entry.path === path));
+    return [...this.discarded].every((entry) => covered.has(entry) || !this.#reopensRace(entry));
+  }
+
+  #lostToCall({ turn }: Entry): boolean {
+    return turn > 0 && !this.#journal.inputs[turn - 1]?.outcome?.unnamed;
+  }
+
+  #reopensRace(entry: Entry): boolean {
+    const journal = this.#journal;
+    if (entry.isTimeout) return !journal.entries.some(({ turn }) => turn === journal.turnOf(entry));
+    const start = journal.starts.get(entry.path)?.kind;
+    const losesAgain = this.#lostToCall(entry) && (start === "listen" || start === "timer");
+    return entry.kind === "interrupted" && !losesAgain;
   }
 
   #discardFrom(name: string): void {
@@ -148,9 +217,7 @@ export class Continuation {
     const end = inputs.findIndex(({ outcome }, index) =>
       named.some((each) => each === outcome || each.turn === index + 1),
     );
-    const listed = new Set(inputs.map(({ outcome }) => outcome));
-    const endsStep = ({ kind, path }: Entry) => kind === "failure" || (kind === "result" && !path.endsWith("/send"));
-    let pending = entries.filter((entry) => endsStep(entry) && !listed.has(entry));
+    let pending = entries.filter((entry) => this.#journal.isPending(entry));
     const namedAt = pending.findIndex((entry) => named.includes(entry));
     if (end < 0 && namedAt >= 0) {
       this.#cut(inputs.findIndex(({ outcome }) => outcome?.kind === "canceled"));

@@ -1,14 +1,16 @@
 // Each mutant breaks one rule of the engine, and the oracle has to notice.
 import type { Reply } from "../../src/transport/channel.js";
 import { Encoded, Execution, Meter, Runner, Steps, Workflow, WorkflowFuture } from "./engine.js";
-import { type Advance, emptyStatus, type Finish } from "./node.js";
+import { type Advance, emptyStatus, type Finish, SimulatedNode } from "./node.js";
 import { range } from "./random.js";
+import { batchOf } from "./scenario.js";
 import { SimulatedHost } from "./worker.js";
 
 interface Mutant {
   /** What the oracle has to report, and a seed with which it does. */
   problem: string;
   seed: number;
+  scenario?: typeof batchOf;
   /** Returns a function that undoes the change. */
   apply: () => () => void;
 }
@@ -167,6 +169,23 @@ export const mutants: Record<string, Mutant> = {
     seed: 171,
     apply: editingRequests(({ records = [] }) => {
       for (const record of records) if (record.interrupted) delete record.settlement;
+    }),
+  },
+  "a rerun withdraws every failure": {
+    problem: "a rerun repeated a step that it does not name",
+    seed: 0,
+    scenario: batchOf,
+    apply: replacing(SimulatedNode, "continueJob", (_, continueJob, start, includeOnce) =>
+      continueJob(Array.isArray(start) ? ["*"] : start, includeOnce),
+    ),
+  },
+  "the newest kept outcome is delivered first": {
+    problem: "a race has another winner",
+    seed: 0,
+    scenario: batchOf,
+    apply: replacing(Workflow, "storedOutcome", (_, storedOutcome, call) => {
+      const outcome = storedOutcome(call);
+      return outcome && { ...outcome, sequence: -outcome.sequence };
     }),
   },
 };

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import type * as wire from "../../src/values/wire.js";
 import type { Clock } from "./clock.js";
-import { Continuation, Entry, fromEnd, Journal } from "./journal.js";
+import { Continuation, Entry, isFromCall, Journal, type Start } from "./journal.js";
 import type { Random } from "./random.js";
 import { offerOf, readyFirst } from "./waits.js";
 
@@ -65,6 +65,7 @@ export class SimulatedNode {
   token: number | undefined;
   cancelReason: string | undefined;
   permits: Permits = new Map();
+  verdict: wire.WorkflowEnd = { discard: [] };
   onClaimable: (() => void) | undefined;
   readonly #clock: Clock;
   readonly #random: Random;
@@ -77,7 +78,6 @@ export class SimulatedNode {
   #attempts = 0;
   #startedMs: number;
   #continued = false;
-  #verdict: wire.WorkflowEnd = { discard: [] };
   #offered: Entry[] = [];
   #clearAlarm: (() => void) | undefined;
   #listens = false;
@@ -112,9 +112,10 @@ export class SimulatedNode {
   }
 
   /** Returns the paths whose outcomes it has discarded, or undefined if it rejects the continue. */
-  continueJob(start: string | undefined, includeOnce: boolean): string[] | undefined {
-    if (!start && this.#verdict.obstacle) return undefined;
-    const plan = new Continuation(this.journal, this.#verdict, start);
+  continueJob(start: Start, includeOnce: boolean): string[] | undefined {
+    if (!start && this.verdict.obstacle) return undefined;
+    const plan = new Continuation(this.journal, this.verdict, start);
+    if (plan.rejected) return undefined;
     if (!includeOnce && [...plan.discarded].some(({ once }) => once)) return undefined;
     const journal = new Journal(plan.kept);
     const reopened = [...this.journal.outcomes.keys()].filter((path) => !journal.outcomes.has(path));
@@ -128,7 +129,7 @@ export class SimulatedNode {
     this.#attempts = 0;
     this.#startedMs = this.#clock.now;
     this.#continued = true;
-    if (start && start !== fromEnd) {
+    if (isFromCall(start)) {
       this.#epoch++;
       this.#continued = journal.messages().length > 0;
     }
@@ -162,7 +163,7 @@ export class SimulatedNode {
   finish(outcome: Finish): wire.Status {
     if ("result" in outcome) this.state = "completed";
     if (outcome.workflow) {
-      this.#verdict = outcome.workflow;
+      this.verdict = outcome.workflow;
       this.state = this.cancelReason || outcome.workflow.canceled ? "canceled" : "failed";
     }
     this.#suspend(this.#clock.now);

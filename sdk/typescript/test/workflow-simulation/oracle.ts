@@ -1,9 +1,9 @@
 // Counts effects outside the engine. It sees what workflow code sees, the runs of functions, the database and the node.
 import { inspect } from "node:util";
-import { fromEnd } from "./journal.js";
+import { type Entry, isFromCall, type Start } from "./journal.js";
 import type { Finish, Permits } from "./node.js";
 import type { Trial } from "./trial.js";
-import { type Effect, type Event, stepKinds } from "./world.js";
+import { type Effect, type Event, type Span, stepKinds } from "./world.js";
 
 export const hungMs = 10_000;
 const kindsWithEffects: string[] = [...stepKinds, "question"];
@@ -19,6 +19,9 @@ export class Counts extends Map<string, number> {
 export class AttemptWatch {
   readonly events: Event[] = [];
   readonly running = new Set<{ path: string; abortedAt: number }>();
+  readonly awaited = new Map<string, Span>();
+  /** For each call with an outcome, the calls that were still awaited when that arrived. */
+  readonly losers = new Map<string, string[]>();
   knowsOfCancellation: boolean;
   readonly #trial: Trial;
   readonly #called = new Map<string, Event["kind"]>();
@@ -35,6 +38,14 @@ export class AttemptWatch {
     this.events.push(event);
     if (event.what === "called") this.#called.set(event.path, event.kind);
     if (event.what === "gave up") this.#givenUpAt.set(event.path, this.#trial.clock.now);
+    if (event.what !== "called" && this.awaited.delete(event.path)) this.#waitEnds(event);
+  }
+
+  #waitEnds({ what, kind, path, at }: Event): void {
+    if (what === "gave up" || kind === "timeout") return;
+    // The inputs of a write share its time, and were chosen before the waits that their turns begin.
+    const losers = [...this.awaited].flatMap(([other, { from, to }]) => (from < at && at <= to ? other : []));
+    this.losers.set(path, losers);
   }
 
   /** A SQL step starts before its function does, with the wait for its row. */
@@ -110,6 +121,10 @@ export class Oracle {
   readonly #dueMs = new Map<string, number>();
   /** The calls that have had effects, and their results. A plain continue retains them. */
   readonly #promised = new Set<string>();
+  /** After a rerun: the calls whose outcomes neither a name nor the verdict covers, each with those that it beat. */
+  readonly #kept = new Map<string, string[]>();
+  /** The SQL steps that were named after their commit. Their rows precede any other input, even in a race. */
+  readonly #recovered = new Set<string>();
 
   constructor(trial: Trial) {
     this.#trial = trial;
@@ -144,6 +159,7 @@ export class Oracle {
     counts.add(`${kind} functions`);
     this.ran.add(path);
     this.#promised.add(textOf({ what: "called", kind, path, value: argument }));
+    this.expect(!this.#kept.has(path), "a rerun repeated a step that it does not name", path);
     this.expect(!this.#isStored(path) && !this.#finished.has(path), "a finished step ran again", path);
     if (kind === "once" || kind === "limited")
       this.expect(node.permits.get(path)?.granted === true, "a step ran without its permit", path);
@@ -167,6 +183,20 @@ export class Oracle {
     this.checkDatabase();
     this.#checkSignals();
     this.#checkBlocks();
+    this.#checkRaces();
+  }
+
+  #losersTo(path: string): string[] {
+    return this.#recovered.has(path) ? [] : (this.#watches.at(-1)?.losers.get(path) ?? []);
+  }
+
+  #checkRaces(): void {
+    for (const [winner, losers] of this.#kept) {
+      for (const loser of losers) {
+        this.#trial.counts.add("races checked");
+        this.expect(!this.#losersTo(loser).includes(winner), "a race has another winner", { winner, loser });
+      }
+    }
   }
 
   #checkReplays(): void {
@@ -229,18 +259,29 @@ export class Oracle {
   }
 
   /** With a starting point or `includeOnce`, the operator asks for some work to be redone. */
-  jobContinues(start: string | undefined, includeOnce: boolean, reopened: string[]): void {
+  jobContinues(start: Start, includeOnce: boolean, reopened: string[], outsideVerdict: Entry[]): void {
     const { counts, node } = this.#trial;
-    const isFromCall = start !== undefined && start !== fromEnd;
-    counts.add(start ? `continues from ${isFromCall ? "a call" : "the end"}` : "continues plain");
+    this.#kept.clear();
+    if (Array.isArray(start)) this.#jobReruns(start, outsideVerdict);
+    else counts.add(start ? `continues from ${isFromCall(start) ? "a call" : "the end"}` : "continues plain");
     if (node.life === 3) counts.add("second continues");
     this.#watches = [];
     this.ran.clear();
     if (start) this.#promised.clear();
     for (const path of reopened) {
       if (includeOnce) this.#ranOnce.delete(path);
-      if (isFromCall) this.#finished.delete(path);
+      if (isFromCall(start)) this.#finished.delete(path);
     }
+  }
+
+  #jobReruns(names: string[], outsideVerdict: Entry[]): void {
+    const { counts, database } = this.#trial;
+    counts.add("continues with names");
+    for (const outcome of outsideVerdict) {
+      if (names.some((name) => outcome.matches(name))) this.#finished.delete(outcome.path);
+      else this.#kept.set(outcome.path, this.#losersTo(outcome.path));
+    }
+    for (const { path } of database.rows.values()) if (names.includes(path)) this.#recovered.add(path);
   }
 }
 

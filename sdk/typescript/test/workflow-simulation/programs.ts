@@ -227,7 +227,8 @@ class Interpreter {
   async select() {
     const members = this.#futures();
     while (members.length > (this.#isOdd ? 1 : 2)) {
-      const { key } = await this.#calls.run.select(Object.fromEntries(members.map(({ future }, i) => [i, future])));
+      const race = this.#calls.run.select(Object.fromEntries(members.map(({ future }, i) => [i, future])));
+      const { key } = await this.#calls.racing(members, race);
       for (const winner of members.splice(Number(key), 1)) await this.#keep(winner.read());
     }
   }
@@ -254,7 +255,8 @@ class Interpreter {
 
   async signalOrSuccess() {
     const wait = this.#calls.onSignal(this.#name("signal"));
-    if (await Promise.any([wait.future, this.risky().then(() => false)])) await this.#keep(wait.read());
+    const race = Promise.any([wait.future, this.risky().then(() => false)]);
+    if (await this.#calls.racing([wait], race)) await this.#keep(wait.read());
   }
 
   // Parts that run in parallel.

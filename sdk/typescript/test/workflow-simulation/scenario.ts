@@ -3,7 +3,7 @@ import { PermanentError } from "holdfast-sdk";
 import { fromEnd } from "./journal.js";
 import { generate, interpret, type Program } from "./programs.js";
 import type { Scenario, Trial } from "./trial.js";
-import type { Effect } from "./world.js";
+import { type Calls, type Effect, tolerate } from "./world.js";
 
 /** For each life of the job. */
 const failureRates = [0.6, 0.5, 0.1];
@@ -15,16 +15,31 @@ export function programOf(seed: number): Program {
 }
 
 export function scenarioOf(program: Program): Scenario {
-  return { workflow: (calls) => interpret(program, calls), behave, drive: (trial) => drive(program, trial) };
+  return {
+    workflow: (calls) => interpret(program, calls),
+    behave,
+    drive: (trial) => drive(trial, () => repair(program, trial)),
+  };
 }
 
-async function drive(program: Program, trial: Trial): Promise<void> {
+/** Like a batch, it handles a failure before the program, and fails at its end. Most of its repairs are reruns. */
+export function batchOf({ body }: Program): Scenario {
+  const program = { body, shares: false };
+  const workflow = async (calls: Calls) => {
+    await calls.step("first", [], { kind: "risky", attempts: 1 }).catch(tolerate);
+    await interpret(program, calls);
+    throw new PermanentError("partial");
+  };
+  return { workflow, behave, drive: (trial) => drive(trial, () => rerun(trial) || repair(program, trial)) };
+}
+
+async function drive(trial: Trial, continueJob: () => boolean): Promise<void> {
   const { random, clock, node } = trial;
   do {
     if (random.chance(0.25)) clock.after(random.below(1000), () => trial.cancel());
     await Promise.all([trial.runJob(), sendSignals(trial)]);
     if (trial.hasHadItsOnlyFault) return; // other trials strike the later lives
-  } while (node.state !== "completed" && node.life < failureRates.length && repair(program, trial));
+  } while (node.state !== "completed" && node.life < failureRates.length && continueJob());
 }
 
 async function behave({ random, clock, node }: Trial, { kind }: Effect, signal: AbortSignal): Promise<void> {
@@ -50,6 +65,20 @@ function repair(program: Program, trial: Trial): boolean {
   if (ended.length > 0) starts.push(random.choice(ended).path.replace(/\/send$/, ""));
   for (const start of starts) {
     if (trial.continueJob(start) || trial.continueJob(start, true)) return true;
+    trial.counts.add("continues rejected");
+  }
+  return false;
+}
+
+/** Tries some sets of names, and reports whether the node has accepted one. */
+function rerun(trial: Trial): boolean {
+  const { random, node } = trial;
+  const outcomes = [...node.journal.outcomes.values()].filter((outcome) => outcome.matches(outcome.path));
+  for (let tries = 0; tries < 3; tries++) {
+    const chosen = outcomes.filter(({ failed, isTimeout }) => random.chance(failed || isTimeout ? 0.6 : 0.1));
+    const names = chosen.map(({ path, failed }) => (failed && random.chance(0.3) ? path.replace(/\d+/g, "*") : path));
+    if (names.length === 0) continue;
+    if (trial.continueJob(names) || trial.continueJob(names, true)) return true;
     trial.counts.add("continues rejected");
   }
   return false;

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { Clock, day } from "./clock.js";
 import { SimulatedDatabase } from "./database.js";
+import type { Start } from "./journal.js";
 import { SimulatedNode } from "./node.js";
 import { Counts, Oracle } from "./oracle.js";
 import { Random, range } from "./random.js";
@@ -98,9 +99,11 @@ export class Trial {
   }
 
   /** Reports whether the node has accepted it. */
-  continueJob(start: string | undefined, includeOnce = false): boolean {
+  continueJob(start: Start, includeOnce = false): boolean {
+    const { journal, verdict } = this.node;
+    const outsideVerdict = [...journal.outcomes.values()].filter(({ sequence }) => !verdict.discard.includes(sequence));
     const reopened = this.node.continueJob(start, includeOnce);
-    if (reopened) this.oracle.jobContinues(start, includeOnce, reopened);
+    if (reopened) this.oracle.jobContinues(start, includeOnce, reopened, outsideVerdict);
     return reopened !== undefined;
   }
 }

@@ -7,7 +7,7 @@ import { Attempt, Host, installGuards, lost, Observation, runAttempt, stringify,
 import type { Advance, Finish } from "./node.js";
 import { type AttemptWatch, hungMs } from "./oracle.js";
 import type { Trial } from "./trial.js";
-import { Calls, type Effect, type Event } from "./world.js";
+import { Calls, type Effect, type Event, type Span } from "./world.js";
 
 const ignore = () => undefined;
 const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
@@ -78,7 +78,8 @@ export class SimulatedHost extends Host {
   #handle(run: WorkflowRun): Promise<unknown> {
     const isRehearsal = ++this.#runs > 1;
     const observe = isRehearsal ? ignore : (event: Event) => this.watch.observe(event, this.halted);
-    return this.trial.scenario.workflow(new Calls(run, { db: this.#db, observe, act: this.#act }));
+    const observeWait = isRehearsal ? ignore : (path: string, span: Span) => this.watch.awaited.set(path, span);
+    return this.trial.scenario.workflow(new Calls(run, { db: this.#db, observe, observeWait, act: this.#act }));
   }
 
   readonly #act = (effect: Effect, signal: AbortSignal): Promise<number> => {

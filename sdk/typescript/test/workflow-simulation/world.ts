@@ -27,6 +27,11 @@ export interface Event {
   at: number;
 }
 
+export interface Span {
+  from: number;
+  to: number;
+}
+
 /** A run of the function of a step, or of the one that sends a question. */
 export interface Effect {
   kind: StepKind | "question";
@@ -39,12 +44,15 @@ export interface World {
   db: Database<unknown>;
   /** Is workflow code, so it must do no I/O. */
   observe(event: Event): void;
+  /** Says when, in the workflow's time, a call is awaited. */
+  observeWait?(path: string, span: Span): void;
   /** Returns an integer that no other run has returned. */
   act(effect: Effect, signal: AbortSignal): Promise<number>;
 }
 
 /** A future, with a function that awaits it and reports its outcome. */
 export interface Started<F = Future<unknown>> {
+  name: string;
   future: F;
   read(): Promise<number | undefined>;
 }
@@ -75,10 +83,11 @@ export class Calls {
 
   #start<F extends PromiseLike<unknown>>(kind: Event["kind"], name: string, argument: unknown, future: F): Started<F> {
     this.#observe(this.run.signal.aborted ? "refused" : "called", kind, name, argument);
-    return { future, read: () => this.#read(kind, name, future) };
+    return { name, future, read: () => this.#read(kind, name, future) };
   }
 
   async #read(kind: Event["kind"], name: string, future: PromiseLike<unknown>): Promise<number | undefined> {
+    this.#beginWait([name]);
     try {
       const value = await future;
       const timedOut = kind === "signal" && value === undefined;
@@ -89,6 +98,20 @@ export class Calls {
       else this.#observe("gave up", kind, name, (error as Error).name);
       throw error;
     }
+  }
+
+  #beginWait(names: string[]): Span {
+    const span = { from: this.run.now().getTime(), to: Infinity };
+    for (const name of names) this.#world.observeWait?.(this.#prefix + name, span);
+    return span;
+  }
+
+  /** Reports that futures are awaited until a race is decided. */
+  racing<T>(members: Started[], race: Promise<T>): Promise<T> {
+    const span = this.#beginWait(members.map(({ name }) => name));
+    const end = () => (span.to = this.run.now().getTime());
+    race.then(end, end);
+    return race;
   }
 
   step(name: string, argument: Argument = [], { kind = "step", ...options }: Options = {}) {
