@@ -166,6 +166,21 @@ test("a kept step with another input stops the job, and its advice repairs that"
   await completesWith(id, [...unpaid, report]);
 });
 
+test("a kept child with another input stops the job, and its advice repairs that", async () => {
+  const child = h.running((run) => service.step(run, "report"));
+  const id = await failed(unpaid, async (run) => {
+    const paid = await payroll(run);
+    await run.spawn("report", "workflow", paid, child);
+    conclude(paid);
+  });
+  await rerun(id, "pay *");
+  assert.match(await divergence(id), /`job cancel --force` and `job continue --from report`/);
+  await forceCancel(id);
+  await h.cli("continue", "--from", "report", id);
+  await app.result(id);
+  assert.deepEqual([service.effects, service.withNewKeys], [[...unpaid, "report"], ["report"]]);
+});
+
 test("a failure that has escaped needs no name", async () => {
   const id = await failed(["pay"], async (run) => {
     const payment = service.step(run, "pay");
@@ -184,21 +199,28 @@ test("a lenient job accepts kept steps whose input is the time", async () => {
   await completesWith(id, unpaid);
 });
 
-test("a map over the successes stops until its items have their old order", async () => {
-  let order = people;
-  const id = await failed(unpaid, async (run) => {
-    const paid = await payroll(run);
-    const recipients = order.filter((person) => paid[person]);
-    const mail = (input: number) => run.step("mail", () => service.effects.push(`mail ${input}`), { input });
-    await run.map("mails", recipients, mail, { limit: 1 });
-    conclude(paid);
+for (const type of ["step", "child"]) {
+  test(`a map over the successes stops until its items have their old order: ${type}`, async () => {
+    let order = people;
+    const send = (run: WorkflowRun, input: number) =>
+      run.step("mail", () => service.effects.push(`mail ${input}`), { input });
+    const child = h.running(send);
+    const id = await failed(unpaid, async (run) => {
+      const paid = await payroll(run);
+      const recipients = order.filter((person) => paid[person]);
+      const mail = async (person: number) =>
+        await (type === "step" ? send(run, person) : run.spawn("mail", "workflow", person, child));
+      await run.map("mails", recipients, mail, { limit: people.length });
+      conclude(paid);
+    });
+    await rerun(id, "pay *");
+    assert.match(await divergence(id), /"mails\/[12]\/mail" was recorded with another input.*restores their order/);
+    order = [0, 2, 4, 1, 3];
+    await h.cli("release", id);
+    await app.result(id);
+    assert.deepEqual(service.effects.toSorted(), ["mail 1", "mail 3", ...unpaid]);
   });
-  await rerun(id, "pay *");
-  assert.match(await divergence(id), /"mails\/1\/mail" was recorded with another input.*restores their order/);
-  order = [0, 2, 4, 1, 3];
-  await h.cli("release", id);
-  await completesWith(id, [...unpaid, "mail 1", "mail 3"]);
-});
+}
 
 test("a map that skips the failures keeps its indexes, even without inputs", async () => {
   const id = await failed(unpaid, async (run) => {

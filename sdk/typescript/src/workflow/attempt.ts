@@ -1,5 +1,4 @@
 // One attempt at a workflow: replays its journal, and then chooses and stores each new input.
-import { displayPath } from "../jobs/path.js";
 import { Parked } from "../runtime/aborts.js";
 import { shortLived } from "../runtime/garbage.js";
 import { describe } from "../values/failure.js";
@@ -16,13 +15,6 @@ import { fitting, type Question, Writes } from "./writes.js";
 const maxInputs = 90;
 /** A shorter wait stays in the worker, which changes no result. */
 const shortWaitMs = 200;
-
-function keptStepAdvice(path: string): string {
-  const name = displayPath(path);
-  const quoted = /^[\w./-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
-  const commands = `\`job cancel --force\` and \`job continue --rerun ${quoted}\``;
-  return `After a deploy, raise the version. After a repair, run the step again with ${commands}`;
-}
 
 export class Attempt {
   readonly replay: Replay;
@@ -136,7 +128,7 @@ export class Attempt {
   async #storePending(): Promise<void> {
     const [call, outcome] = [...this.#workflow.pending].reduce((a, b) => (b[1].sequence < a[1].sequence ? b : a));
     // A mismatch must not be stored, or no rollback of the deploy could replay the job.
-    this.replay.compareInput(call, call.type === "step" ? keptStepAdvice(call.path) : undefined);
+    this.replay.compareInput(call, { kept: true });
     this.replay.compareOutcome(call, outcome);
     this.#host.proceed();
     this.#host.changed();

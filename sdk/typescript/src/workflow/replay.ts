@@ -14,6 +14,8 @@ import { type Observer, Workflow } from "./workflow.js";
 const { bun, deno, node } = process.versions;
 export const runtimeVersion = `${runtime} ${parseInt(bun ?? deno ?? node)}`;
 
+/** Leaves room for the advice in a message. */
+const maxThrownLength = 800;
 const callsAdvice = "After a deploy, raise the version and branch on run.handlerVersion, or roll back";
 const inputAdvice =
   "After a deploy that changes an input or its fields, raise the version. " +
@@ -22,6 +24,17 @@ const inputAdvice =
 const itemsAdvice = "If the items of its map have moved, deploy code that restores their order instead";
 const lenientAdvice = `If the change is harmless, run \`job release --lenient\`. ${ifUndone}`;
 const unobserved: Observer = { warnings: { add: () => undefined }, fault: () => undefined };
+
+function keptAdvice({ type, path }: Call): string {
+  const name = displayPath(path);
+  const quoted = /^[\w./-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  const repair = `After a repair, run the ${type} again with \`job cancel --force\``;
+  const command =
+    type === "child"
+      ? `\`job continue --from ${quoted}\`, which also repeats later steps, with new idempotency keys`
+      : `\`job continue --rerun ${quoted}\``;
+  return `After a deploy, raise the version. ${repair} and ${command}`;
+}
 
 export class Replay {
   readonly workflow: Workflow;
@@ -152,10 +165,17 @@ export class Replay {
     this.recordedTurn = turn;
   }
 
-  compareInput(call: Call, advice = inputAdvice): void {
+  /** Precedes a write, whose new children may duplicate those that a repair has kept under other paths. */
+  compareKeptChildren(): void {
+    for (const call of this.workflow.unrecorded.values())
+      if (call.type === "child") this.compareInput(call, { kept: true });
+  }
+
+  compareInput(call: Call, { kept = false } = {}): void {
     const [version = "", digest] = this.workflow.journal.get(call.path)?.digest?.split(":") ?? [];
     if (!digest || !call.digest || digest === call.digest) return;
     const problem = `${call.type} "${call.path}" was recorded with another input`;
+    let advice = kept ? keptAdvice(call) : inputAdvice;
     if (call.item) advice += `. ${itemsAdvice}`;
     if (Number(version) === this.#host.registration.version) this.#diverge(problem, advice);
     else this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
@@ -168,7 +188,8 @@ export class Replay {
       workflow.warnings.add(codes.replayDiverged, problem);
       return;
     }
-    if (workflow.ending?.how === "threw") problem += `. The workflow has thrown: ${describe(workflow.ending.value)}`;
+    if (workflow.ending?.how === "threw")
+      problem += `. The workflow has thrown: ${describe(workflow.ending.value).slice(0, maxThrownLength)}`;
     if (this.#runtime !== runtimeVersion)
       problem += `. It was recorded by ${this.#runtime}, and this worker has ${runtimeVersion}`;
     workflow.stop(codes.replayDiverged, `${problem}. ${advice}. ${lenientAdvice}`);

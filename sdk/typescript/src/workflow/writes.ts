@@ -67,6 +67,8 @@ export class Writes {
 
   /** Stores the queued records and then these, and delivers the inputs. */
   async write(records: wire.JobRecord[] = [], inputs: string[] = [], question: Question = {}): Promise<wire.Status> {
+    this.#replay.compareKeptChildren();
+    if (this.#replay.workflow.fault) throw new Parked();
     const queued = this.#replay.workflow.records;
     queued.push(...this.#host.notes.values());
     this.#host.notes.clear();
