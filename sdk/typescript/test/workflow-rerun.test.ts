@@ -1,8 +1,8 @@
 // Repairs of workflows that have caught the errors of their steps, on a real node.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { StepOptions, SubmitOptions, WorkflowRun } from "holdfast-sdk";
-import { call, eventually } from "./helpers.js";
+import { Holdfast, type StepOptions, type SubmitOptions, type WorkflowRun } from "holdfast-sdk";
+import { call, eventually, proxy } from "./helpers.js";
 import { dayMs, decline, Harness, type Program } from "./workflow-helpers.js";
 
 const h = new Harness();
@@ -105,6 +105,18 @@ test("a plain job is rejected", async () => {
   const { id } = await app.submit("plain", null, h.running(loop));
   await h.failure(id);
   await assert.rejects(rerun(id, "pay *"), /is not a workflow/);
+});
+
+test("an older node rejects a rerun, and gets none in another continue", async (t) => {
+  const unknown = { code: "InvalidArgument", message: "how.rerun: unknown field", definite: true };
+  const url = await proxy(t, h.node, async ({ body, forward }) =>
+    body.includes('"rerun"') ? Response.json(unknown, { status: 400 }) : forward(),
+  );
+  const client = new Holdfast({ nodes: [url], env: {} });
+  const id = await failed(["pay"], (run) => service.step(run, "pay"));
+  await assert.rejects(client.continueJob(id, { rerun: ["pay"] }), { code: "Unsupported", message: /too old/ });
+  await client.continueJob(id);
+  await completesWith(id, ["pay"]);
 });
 
 test("at-most-once steps need includeOnce", async () => {

@@ -389,9 +389,10 @@ export class Client {
    * Resumes a failed, canceled or abandoned job after its last completed step. `fromStep` is the path of a step, which
    * runs again with everything after it.
    *
-   * `rerun` has the paths of a workflow's failed calls, in which `*` matches any text. They run again even if the
-   * workflow has caught their errors, and all other results and the idempotency keys are kept. An exact path may also
-   * name a finished step that followed them, such as a report.
+   * `rerun` has one or more paths of a workflow's failed calls, in which `*` matches any text. They run again even if
+   * the workflow has caught their errors. Other results, other handled failures and the idempotency keys are kept. An
+   * exact path may also name a finished step that followed them, such as a report. Results are kept by their paths,
+   * so the items of a later map must keep their indexes. Only a step with an `input` notices if they have moved.
    */
   async continueJob(
     id: string,

@@ -176,7 +176,8 @@ function nodeError(text: string): HoldfastError | undefined {
   if (/\.budget: unknown field$/.test(detail.message ?? "")) {
     return new HoldfastError("Unsupported", "a budget needs storage format 4: upgrade the cluster", { definite: true });
   }
-  const option = /\.(approvers|cancel_over_budget|lock_budget|on_failure): unknown field$/.exec(detail.message ?? "");
+  const newerOption = /\.(approvers|cancel_over_budget|lock_budget|on_failure|rerun): unknown field$/;
+  const option = newerOption.exec(detail.message ?? "");
   if (option) {
     // A worker splits only an invalid batch of attempts, and would resend any other for ever.
     const code = option.input.startsWith("attempts") ? detail.code : "Unsupported";
