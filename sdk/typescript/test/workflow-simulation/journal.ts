@@ -7,7 +7,7 @@ export const fromEnd = "work.end";
 /** The argument of --from, the names of --rerun, or undefined for a plain continue. */
 export type Start = string | string[] | undefined;
 
-export function isFromCall(start: Start): start is string {
+export function isFromCall(start: Start): boolean {
   return typeof start === "string" && start !== fromEnd;
 }
 
@@ -141,7 +141,7 @@ export class Continuation {
 
   constructor(journal: Journal, verdict: wire.WorkflowEnd, start: Start) {
     this.#journal = journal;
-    if (isFromCall(start)) this.#discardFrom(start);
+    if (isFromCall(start)) this.#discardFrom(start as string);
     else this.#discard(({ sequence }) => verdict.discard.includes(sequence));
     if (start === fromEnd) {
       const first = journal.inputs.findIndex(({ outcome }) => outcome && this.discarded.has(outcome));

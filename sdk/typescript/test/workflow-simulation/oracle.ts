@@ -281,6 +281,7 @@ export class Oracle {
       if (names.some((name) => outcome.matches(name))) this.#finished.delete(outcome.path);
       else this.#kept.set(outcome.path, this.#losersTo(outcome.path));
     }
+    this.#recovered.clear();
     for (const { path } of database.rows.values()) if (names.includes(path)) this.#recovered.add(path);
   }
 }
