@@ -195,19 +195,21 @@ export class Continuation {
     const covered = new Set(this.discarded);
     const outcomes = this.kept.filter(({ done, kind, unnamed }) => done && kind !== "interrupted" && !unnamed);
     this.#cut(first, ({ kind, path }) => reusable.includes(kind) || outcomes.some((entry) => entry.path === path));
-    return [...this.discarded].every((entry) => covered.has(entry) || !this.#reopensRace(entry));
+    return [...this.discarded].every((entry) => covered.has(entry) || !this.#reopensRace(entry, covered));
   }
 
   #lostToCall({ turn }: Entry): boolean {
     return turn > 0 && !this.#journal.inputs[turn - 1]?.outcome?.unnamed;
   }
 
-  #reopensRace(entry: Entry): boolean {
+  #reopensRace(entry: Entry, covered: Set<Entry>): boolean {
     const journal = this.#journal;
     if (entry.isTimeout) return !journal.entries.some(({ turn }) => turn === journal.turnOf(entry));
-    const start = journal.starts.get(entry.path)?.kind;
-    const losesAgain = this.#lostToCall(entry) && (start === "listen" || start === "timer");
-    return entry.kind === "interrupted" && !losesAgain;
+    if (entry.kind !== "interrupted") return false;
+    const start = journal.starts.get(entry.path);
+    if (!this.#lostToCall(entry) || (start?.kind !== "listen" && start?.kind !== "timer")) return true;
+    // A wait loses again, unless it is open while a call runs again.
+    return [...covered].some(({ done, sequence }) => done && start.sequence < sequence && sequence < entry.sequence);
   }
 
   #discardFrom(name: string): void {
