@@ -24,7 +24,8 @@ func TestJobRelease_Lenient(t *testing.T) {
 	if err := d.ReleaseForRetry(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: claims[0].Lease.LeaseToken}, retry); err != nil {
 		t.Fatal(err)
 	}
-	d.sees("job get p", "status backing off", "handler version 2 (strict)", "replay_diverged: found b, not a", "job release --lenient p")
+	d.sees("job get p", "status backing off", "handler version 2 (strict)", "replay_diverged: found b, not a")
+	d.shows(t, "job get p", `version and branch.* job release --lenient p.* job cancel --force p.* job restart p`)
 	d.sees("job list --stuck --code replay_diverged", "p order backing off")
 	if got := d.runWith("", "job", "release", "--kind", "order", "--lenient"); got.code != 2 {
 		t.Errorf("--lenient with a filter: %+v", got)

@@ -117,7 +117,7 @@ var groups = []group{{
 	}, {
 		name:   "replay_diverged",
 		cause:  "the replay of a strict job did not make a recorded call, gave an agent a different prompt, or had no time to wait for a native timer; or the calls or arguments of a workflow differed from those in its journal",
-		remedy: "[Roll back, or make the job lenient](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded, because it is lenient, or passed other arguments under another version",
+		remedy: "[Raise the version and branch on it, or roll back](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded: it is lenient, it passed other arguments under another version, a Python argument has gained fields with defaults, or a struct in a Go map has changed",
 	}, {
 		name:   "not_deterministic",
 		cause:  "the code of a workflow did I/O, started a thread or native timer, was woken from outside, or can never be woken",

@@ -196,7 +196,7 @@ func historyRows(t *ui.Table, history *journal.History) {
 		t.Line("the journal is empty")
 	}
 	if len(tracebacks) > 0 {
-		tracebackLines(t, latestTraceback(tracebacks, &history.Record))
+		jobtext.TracebackLines(t, "latest traceback", latestTraceback(tracebacks, &history.Record))
 	}
 }
 
@@ -215,18 +215,6 @@ func latestTraceback(lines []journal.Line, job *registry.ProcessRecord) *journal
 		}
 	}
 	return last
-}
-
-func tracebackLines(t *ui.Table, line *journal.Line) {
-	t.Line("")
-	what := "a handled error"
-	if line.Error != nil {
-		what = ui.ErrorText(line.Error.Code, line.Error.Message)
-	}
-	t.Line(ui.OneLine("latest traceback, of " + cmp.Or(line.Name, "the handler") + ": " + what))
-	for text := range strings.Lines(line.Traceback) {
-		t.Line("  " + ui.OneLine(strings.TrimSuffix(text, "\n")))
-	}
 }
 
 // lineDetail formats the fields that are set in a journal line. It depends on the kind only to

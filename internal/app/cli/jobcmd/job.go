@@ -60,6 +60,9 @@ func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 usage and budgets, and its output once it has finished. Of a large input or result it shows only
 the size, the hash and the command that prints it.
 
+For a workflow or a job with an error, it also reads the journal, except with --output json. It
+counts the items of each map by the calls that they have recorded, and ends with the error's traceback.
+
 ` + statusHelp,
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
 		Args:    n.OneID(),
@@ -68,7 +71,7 @@ the size, the hash and the command that prints it.
 			if err != nil {
 				return err
 			}
-			return g.printer.RecordWith(r, func(t *ui.Table) { jobtext.LiveRows(ctx, t, s, r) })
+			return g.printer.Details(ctx, s, r, g.conn.Timeout/2)
 		}),
 	}
 }

@@ -115,9 +115,10 @@ func (g *group) jobRelease(n cmdline.Subject) *cobra.Command {
 for a signal or a timer, the {job} is suspended again. Limits and pauses still apply.
 A {job} that has lost two leases in a row no longer waits for others that have.
 
---lenient is for a {job} that fails with replay_diverged, if no code that makes its recorded
-calls can be deployed. The {job} then follows the current code, even if that repeats or skips
-effects. It cannot be made strict again.
+--lenient is for a {job} that fails with replay_diverged, if you can neither branch on its
+handler version nor roll back. The {job} then follows the current code, even if that repeats or
+skips effects. It cannot be made strict again. A {job} that has undone its work needs
+"{job} cancel --force" and "{job} restart" instead.
 
 --held releases from the hold of "recover --hold" instead, and cuts nothing short. With filters,
 this command does the work itself: if it is interrupted, run it again.` + withFilters,

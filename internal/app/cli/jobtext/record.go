@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -21,78 +22,77 @@ import (
 type Printer struct{ Term *ui.Terminal }
 
 func (p Printer) Record(r registry.ProcessRecord, err error) error {
-	if err != nil {
-		return err
-	}
-	return p.RecordWith(r, func(t *ui.Table) { statusRows(t, &r) })
-}
-
-// RecordWith prints a record. status writes the rows that follow the ID.
-func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) error {
-	return p.Term.Emit(r, func(t *ui.Table) {
+	return p.Term.EmitResult(r, err, func(t *ui.Table) {
 		t.Row("id", r.ID)
-		status(t)
-		t.Fact("error", currentError(&r))
-		t.Fact("cancellation waits", p.whyCancellationWaits(&r))
-		t.Fact("what to do", p.replayAdvice(&r))
-		t.Row("kind", r.Identity.Kind)
-		if r.Identity.Label != nil {
-			t.Row("label", *r.Identity.Label)
-		}
-		ParentRow(t, &r)
-		failureHandlerRows(t, &r)
-		t.Fact("descendants", CountsOf(r.Descendants).String())
-		t.Row("disposition", r.Disposition.String())
-		if r.Fencing == registry.FencingRequired {
-			t.Row("fencing", r.Fencing.String())
-		}
-		t.Row("input", p.inputText(&r))
-		t.Fact("event types", declaredTypes(r.EventTypes))
-		if r.EnvRef != nil {
-			t.Row("env ref", *r.EnvRef)
-		}
-		if r.WakeTarget != nil {
-			t.Row("wake target", r.WakeTarget.ScopeID())
-		}
-		if len(r.PastLives) > 0 {
-			t.Row("created", ui.Time(r.CreatedAtMs)+" (this generation)")
-		} else {
-			t.Fact("created", ui.Time(r.CreatedAtMs))
-		}
-		t.Fact("updated", ui.Time(r.UpdatedAtMs))
-		t.Fact("finished", ui.Time(r.EndedAtMs))
-		if start := r.FirstStarted; start != nil {
-			t.Row("started", fmt.Sprintf("%s by %s (incarnation %s)", ui.Time(start.StartedAtMs), start.Owner.OwnerID, start.Owner.IncarnationID))
-		}
-		handlerVersionRow(t, &r)
-		runsRows(t, &r)
-		UsageRows(t, r.Runs.Usage)
-		p.BudgetRows(t, &r)
-		t.Fact("successor", r.Runs.Successor)
-		for _, life := range r.PastLives {
-			t.Row("past generation", pastLifeText(life))
-		}
-		if request := r.AbandonRequest; request != nil {
-			t.Row("abandon request", ui.Time(request.RequestedAtMs)+" by "+request.RequestedBy)
-		}
-		if r.ExternalRef != nil {
-			t.Row("external ref", r.ExternalRef.Backend+" "+r.ExternalRef.ID)
-		}
-		if r.LargeResult != nil {
-			t.Row("output", p.referenceText(r.LargeResult, r.ID, registry.EntryResult))
-		} else if r.Status.AwaitOutput != nil {
-			t.Row("output", ui.JSON(*r.Status.AwaitOutput))
-		}
+		statusRows(t, &r)
+		p.recordRows(t, r, nil)
 	})
 }
 
-// currentError says why a process has failed or is failing, or returns "".
-func currentError(r *registry.ProcessRecord) string {
+// recordRows prints the rows that follow the status. entries is the journal, if that has been read.
+func (p Printer) recordRows(t *ui.Table, r registry.ProcessRecord, entries []*journal.Entry) {
+	failure := currentError(&r)
+	t.Fact("error", ui.CodeAndMessage(failure.Code, failure.Message))
+	p.recordedFailureRows(t, &r, entries)
+	t.Fact("cancellation waits", p.whyCancellationWaits(&r))
+	t.Fact("what to do", p.replayAdvice(&r))
+	t.Row("kind", r.Identity.Kind)
+	if r.Identity.Label != nil {
+		t.Row("label", *r.Identity.Label)
+	}
+	ParentRow(t, &r)
+	failureHandlerRows(t, &r)
+	t.Fact("descendants", CountsOf(r.Descendants).String())
+	t.Row("disposition", r.Disposition.String())
+	if r.Fencing == registry.FencingRequired {
+		t.Row("fencing", r.Fencing.String())
+	}
+	t.Row("input", p.inputText(&r))
+	t.Fact("event types", declaredTypes(r.EventTypes))
+	if r.EnvRef != nil {
+		t.Row("env ref", *r.EnvRef)
+	}
+	if r.WakeTarget != nil {
+		t.Row("wake target", r.WakeTarget.ScopeID())
+	}
+	if len(r.PastLives) > 0 {
+		t.Row("created", ui.Time(r.CreatedAtMs)+" (this generation)")
+	} else {
+		t.Fact("created", ui.Time(r.CreatedAtMs))
+	}
+	t.Fact("updated", ui.Time(r.UpdatedAtMs))
+	t.Fact("finished", ui.Time(r.EndedAtMs))
+	if start := r.FirstStarted; start != nil {
+		t.Row("started", fmt.Sprintf("%s by %s (incarnation %s)", ui.Time(start.StartedAtMs), start.Owner.OwnerID, start.Owner.IncarnationID))
+	}
+	handlerVersionRow(t, &r)
+	runsRows(t, &r)
+	UsageRows(t, r.Runs.Usage)
+	p.BudgetRows(t, &r)
+	t.Fact("successor", r.Runs.Successor)
+	for _, life := range r.PastLives {
+		t.Row("past generation", pastLifeText(life))
+	}
+	if request := r.AbandonRequest; request != nil {
+		t.Row("abandon request", ui.Time(request.RequestedAtMs)+" by "+request.RequestedBy)
+	}
+	if r.ExternalRef != nil {
+		t.Row("external ref", r.ExternalRef.Backend+" "+r.ExternalRef.ID)
+	}
+	if r.LargeResult != nil {
+		t.Row("output", p.referenceText(r.LargeResult, r.ID, registry.EntryResult))
+	} else if r.Status.AwaitOutput != nil {
+		t.Row("output", ui.JSON(*r.Status.AwaitOutput))
+	}
+}
+
+// currentError says why a process has failed or is failing. Otherwise it is zero.
+func currentError(r *registry.ProcessRecord) journal.Error {
 	_, message := rules.Failing(r)
 	if r.Status.State == registry.StateFailed {
 		message = r.Status.AwaitOutput.Message
 	}
-	return ui.CodeAndMessage(rules.FailureCode(r), message)
+	return journal.Error{Code: rules.FailureCode(r), Message: message}
 }
 
 // KeysAndLabels returns the cell that tells whose job it is.
@@ -109,12 +109,15 @@ func (p Printer) inputText(r *registry.ProcessRecord) string {
 	if r.LargeInput != nil {
 		return p.referenceText(r.LargeInput, r.ID, registry.EntryInput)
 	}
-	// Only a job has this event type.
-	isJob := slices.ContainsFunc(r.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == rules.EventProgress })
-	if isJob && len(r.Input.Metadata) > 0 {
+	if isJob(r) && len(r.Input.Metadata) > 0 {
 		return ui.JSON(r.Input.Metadata)
 	}
 	return ui.JSON(r.Input)
+}
+
+// isJob looks for an event type that only a job has.
+func isJob(r *registry.ProcessRecord) bool {
+	return slices.ContainsFunc(r.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == rules.EventProgress })
 }
 
 // CauseID returns the ID of the process that caused r, or "".

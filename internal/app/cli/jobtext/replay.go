@@ -84,12 +84,38 @@ func (p Printer) replayAdvice(r *registry.ProcessRecord) string {
 	case r.Status.State.Terminal():
 		return "" // the code may be that of a child
 	case code == rules.FailureReplayDiverged && rules.Strict(r):
-		return "deploy code that makes the recorded calls, and the job recovers by itself. To let it take the new path, which may repeat or skip effects, run: " +
-			p.Term.Program + " job release --lenient " + rules.ShellOperand(r.ID)
+		return "after a deploy, raise the handler's version and branch on it, or roll back, and the job recovers by itself. " +
+			"To let it take the new path, which may repeat or skip effects, run " + p.command("release --lenient", r) +
+			". A job that has undone its work needs " + p.command("cancel --force", r) + " and " + p.command("restart", r) + " instead"
 	case code == rules.FailureReplayRestarted:
 		return "the handler's own timeouts keep firing during its replay: lengthen them, or reduce the load on the worker. The job is retried without using attempts"
 	}
 	return ""
+}
+
+// command returns a job command for use inside a sentence.
+func (p Printer) command(verb string, r *registry.ProcessRecord) string {
+	return `"` + p.Term.Program + " job " + verb + " " + rules.ShellOperand(r.ID) + `"`
+}
+
+// recordedFailureRows lists the failures that each replay of a failed or retrying workflow gets again.
+func (p Printer) recordedFailureRows(t *ui.Table, r *registry.ProcessRecord, entries []*journal.Entry) {
+	part, _ := rules.Failing(r)
+	retrying := part == "attempt" && r.Runs.Cancellation == nil && !rules.ReplayFailure(rules.FailureCode(r))
+	if r.Runs.Workflow == "" || !retrying && r.Status.State != registry.StateFailed {
+		return
+	}
+	var names []string
+	waits := make(map[journal.Path]bool) // one that has lost a race is recorded as interrupted
+	for _, e := range entries {
+		if e.Kind == journal.KindTimer || e.Kind == journal.KindListen {
+			waits[e.Path] = true
+		}
+		if e.Failure() && !waits[e.Path] {
+			names = append(names, e.Path.String())
+		}
+	}
+	t.Fact("recorded failures", ui.List(names, uint64(len(names))))
 }
 
 // whyCancellationWaits explains why a canceled workflow that cannot be replayed has not finished, or returns "".

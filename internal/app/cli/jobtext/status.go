@@ -77,8 +77,8 @@ func statusRows(t *ui.Table, r *registry.ProcessRecord) {
 	t.Fact("waiting for", WaitsFor(r))
 }
 
-// LiveRows prints what a job is doing at present, and why no worker takes it.
-func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.ProcessRecord) {
+// liveRows prints what a job is doing at present, and why no worker takes it.
+func liveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.ProcessRecord) {
 	if r.Status.State.Terminal() {
 		statusRows(t, &r)
 		return

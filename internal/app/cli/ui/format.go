@@ -105,6 +105,19 @@ func Count(n int, noun string) string {
 	}
 }
 
+// MaxListed is how many names a summary shows.
+const MaxListed = 10
+
+// List joins the first few names out of a total, and says how many it has omitted.
+func List(names []string, total uint64) string {
+	names = names[:min(len(names), MaxListed)]
+	text := strings.Join(names, ", ")
+	if shown := uint64(len(names)); total > shown {
+		text += " and " + Number(total-shown) + " more"
+	}
+	return text
+}
+
 func Number(n uint64) string { return strconv.FormatUint(n, 10) }
 
 // Since formats the time between two timestamps of the cluster clock.
