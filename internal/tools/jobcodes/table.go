@@ -27,7 +27,7 @@ var groups = []group{{
 	codes: []code{{
 		name: "handler_failed", goName: "Handler",
 		cause:  "the handler or a step failed with an error that has no code",
-		remedy: "Read its message and traceback in `holdfast job history`. It is [retried](../guides/retries-and-timeouts.md) while it has attempts left",
+		remedy: "Read its message and traceback in `holdfast job get`. It is [retried](../guides/retries-and-timeouts.md) while it has attempts left. No retry repeats a failed step that a workflow has caught: that needs [`--rerun`](../guides/failed-jobs.md#workflows)",
 	}, {
 		name: "panic", only: "Go",
 		cause:  "the handler or a step panicked, or called runtime.Goexit",

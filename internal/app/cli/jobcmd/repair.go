@@ -3,7 +3,6 @@ package jobcmd
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,6 +23,12 @@ const withFilters = `
 With filters instead of an ID, the cluster runs a bulk operation on every matching {job}, even
 if this terminal is closed: see "holdfast bulk". Preview it with --dry-run first.`
 
+// withPlan is the help paragraph of the commands that print a plan.
+const withPlan = `
+
+With an ID and without --output json, it prints its plan on stderr: which calls are discarded and
+kept, and whether the idempotency keys change. --dry-run prints only the plan, with more names.`
+
 func (g *group) jobContinue(n cmdline.Subject) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "continue ID | FILTERS",
@@ -39,17 +44,37 @@ everything after it run again, with new idempotency keys. --from work.end keeps 
 result and reruns only the recorded cause of the failure.
 
 A workflow resumes as if the failures or the cancellation that ended it had not happened. If it
-has reacted to them with other calls, it needs --from, or "{job} restart" if it has undone its work.` + withFilters,
+has reacted to them with other calls, it needs --from, or "{job} restart" if it has undone its work.
+
+--rerun is for failures that a workflow has caught. It acts like --from work.end, and also runs
+the failed calls with that path again. Other results, other handled failures and all idempotency
+keys are kept. * matches any text, but is rejected on its own: do not name a failure that a
+fallback has replaced. An exact name may also be that of a later step that has succeeded, such
+as a report.` + withPlan + withFilters,
 		Example: `  holdfast {job} continue invoice-17
   holdfast {job} continue invoice-17 --from draft --dry-run
   holdfast {job} continue order-17 --from order/charge
   holdfast {job} continue order-17 --from work.end
+  holdfast {job} continue payroll-5 --rerun 'pay *' --rerun report
+  holdfast {job} continue import-3 --rerun 'docs/*/read' --dry-run
   holdfast {job} continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
   holdfast {job} continue --status failed --kind invoice --spread 10m --reason "provider is back"`,
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkContinue}
 	cmd.Flags().StringVar(&spec.From, "from", "", "discard results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
-	return g.continues(n, cmd, spec)
+	names := cmd.Flags().StringArray("rerun", nil, "in a workflow, also run the failed calls with this `name` again, with the same idempotency keys; * matches any text; may be repeated")
+	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
+		if len(*names) > 0 && len(args) == 0 {
+			return cmdline.Usagef("--rerun", "--rerun needs an ID")
+		}
+		return nil
+	}
+	return g.continues(n, cmd, spec, func() *registry.Rerun {
+		if len(*names) == 0 {
+			return nil
+		}
+		return &registry.Rerun{Names: *names}
+	})
 }
 
 func (g *group) jobRestart(n cmdline.Subject) *cobra.Command {
@@ -59,50 +84,21 @@ func (g *group) jobRestart(n cmdline.Subject) *cobra.Command {
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID, and
 discards all of its step results, signals and answers, except signals from signal-or-submit. It
 spawns its children again; those submitted with an ID keep their results. A delay that has not
-elapsed still applies.` + withFilters,
+elapsed still applies.` + withPlan + withFilters,
 		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
-	}, &registry.BulkSpec{Action: registry.BulkRestart})
+	}, &registry.BulkSpec{Action: registry.BulkRestart}, func() *registry.Rerun { return nil })
 }
 
-func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
+func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec, rerun func() *registry.Rerun) *cobra.Command {
 	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, n.Expand("also rerun {jobs} and steps that must run at most once, which may repeat their effects"))
 	return g.repairs(n, cmd, spec, func(ctx context.Context, s remote.Server, id string, dryRun bool) error {
-		if !dryRun {
-			return g.printer.Record(s.ContinueProcess(ctx, id, rules.ContinuationOf(*spec)))
+		how := rules.ContinuationOf(*spec)
+		how.Rerun = rerun()
+		if dryRun {
+			return g.previewOne(ctx, s, id, how)
 		}
-		preview, err := s.PreviewContinue(ctx, id, rules.ContinuationOf(*spec))
-		return g.term.EmitResult(preview, err, func(t *ui.Table) {
-			t.Line(ui.OneLine("dry run: " + id + " would " + previewText(preview, spec.Action == registry.BulkRestart)))
-			if preview.NotBeforeMs > 0 {
-				t.Line("it would keep its delay, and be ready at " + ui.Time(preview.NotBeforeMs))
-			} else {
-				t.Line("it would be ready immediately")
-			}
-		})
+		return g.continueOne(ctx, s, id, how)
 	})
-}
-
-func previewText(p registry.ContinuePreview, restart bool) string {
-	// Even then a continue need not start over: children and committed SQL steps have their own records.
-	parts := []string{"keep no recorded step"}
-	if len(p.Kept) > 0 {
-		parts[0] = "keep " + strings.Join(p.Kept, ", ")
-	} else if restart {
-		parts[0] = "start from the beginning"
-	}
-	if len(p.Forgotten) > 0 {
-		parts = append(parts, "discard "+strings.Join(p.Forgotten, ", "))
-	}
-	if p.Children > 0 {
-		parts = append(parts, fmt.Sprintf("also continue %d of its children: %s", p.Children, strings.Join(p.ChildIDs, ", ")))
-	}
-	if len(p.Handled) > 0 {
-		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", which it has handled (--from discards what it did afterwards)")
-	}
-	if p.HandledBy != "" {
-		parts = append(parts, "but "+p.HandledBy+" has proceeded without it and may have done the work another way")
-	}
-	return strings.Join(parts, "; ")
 }
 
 func (g *group) jobRelease(n cmdline.Subject) *cobra.Command {

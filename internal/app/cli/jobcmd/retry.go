@@ -49,7 +49,7 @@ The copy gets the signals of signal-or-submit, and no others.`,
 		retry.Register = func(ctx context.Context, job registry.ProcessRegistration, _ []string) (registry.ProcessRecord, error) {
 			// Once the copy exists, the original cannot be continued.
 			if preview, err := s.PreviewContinue(ctx, id, registry.Continuation{}); err == nil {
-				advice = fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID, the idempotency keys and what SQL steps have committed. It would %s", g.term.Program, n.Name, rules.ShellOperand(id), previewText(preview, false))
+				advice = fmt.Sprintf("this copy reruns every step under a new ID, with new idempotency keys; %s %s continue %s would keep the ID, the idempotency keys and what SQL steps have committed. It would %s", g.term.Program, n.Name, rules.ShellOperand(id), previewText(preview, false))
 			}
 			return s.RegisterProcess(ctx, job)
 		}

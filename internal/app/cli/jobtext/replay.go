@@ -115,7 +115,16 @@ func (p Printer) recordedFailureRows(t *ui.Table, r *registry.ProcessRecord, ent
 			names = append(names, e.Path.String())
 		}
 	}
-	t.Fact("recorded failures", ui.List(names, uint64(len(names))))
+	t.Fact("recorded failures", ui.List(names, uint64(len(names)), ui.MaxListed))
+	if !retrying || len(names) == 0 {
+		return
+	}
+	advice := "no retry runs a recorded failure again. If one is the cause, and no later call has undone or replaced its work, run " +
+		p.command("cancel --force --wait", r) + " and " + p.command("continue --rerun NAME", r)
+	if r.Parent != nil {
+		advice += ". Its parent may react to that cancellation"
+	}
+	t.Row("what to do", advice)
 }
 
 // whyCancellationWaits explains why a canceled workflow that cannot be replayed has not finished, or returns "".

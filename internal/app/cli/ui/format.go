@@ -108,9 +108,9 @@ func Count(n int, noun string) string {
 // MaxListed is how many names a summary shows.
 const MaxListed = 10
 
-// List joins the first few names out of a total, and says how many it has omitted.
-func List(names []string, total uint64) string {
-	names = names[:min(len(names), MaxListed)]
+// List joins at most limit names out of a total, and says how many it has omitted.
+func List(names []string, total uint64, limit int) string {
+	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")
 	if shown := uint64(len(names)); total > shown {
 		text += " and " + Number(total-shown) + " more"
