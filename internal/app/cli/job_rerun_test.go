@@ -58,6 +58,20 @@ func TestJobContinue_Rerun(t *testing.T) {
 	}
 }
 
+func TestJobContinue_RerunInBulk(t *testing.T) {
+	d := newDesk(t)
+	for id, step := range map[string]journal.Path{"p": "pay1", "q": "mail"} {
+		d.retryingWorkflow(id, failedStep(step))
+		d.must("job", "cancel", "--force", id)
+	}
+	d.sees("job continue --status cancelled --rerun pay* --dry-run", "1 of 2 continued, 1 rejected (no_such_step)")
+	d.sees("job continue --status cancelled --rerun pay*", "bulk operation 1")
+	d.shows(t, "bulk show 1 --wait", `^1 of 2 continued`)
+	if history := d.sees("job history p"); strings.Contains(history, "pay1") {
+		t.Errorf("the failure is still recorded:\n%s", history)
+	}
+}
+
 // otherPlan replaces the plan and the error of each preview.
 type otherPlan struct {
 	remote.Server

@@ -144,8 +144,8 @@ or retry that the reason refers to. The reasons are:
   event_refused     its event log rejected the cancellation request
   once              it, or a step that would rerun, must run at most once: see --include-once
   externally_owned  no worker would run it
-  no_such_step      it has no result for the step given by --from
-  needs_from        it handled a failed step: continue it by ID to see which --from to use
+  no_such_step      it has no result for the step given by --from, or no match for a --rerun
+  needs_from        it needs another --from or --rerun: continue it by ID with --dry-run to see why
   needs_format      it is unsafe before the cluster has format 3: finish the upgrade
   retried           "job retry" made a copy: continue the right one by ID
   duplicate         another job has its unique key

@@ -57,24 +57,19 @@ as a report.` + withPlan + withFilters,
   holdfast {job} continue order-17 --from work.end
   holdfast {job} continue payroll-5 --rerun 'pay *' --rerun report
   holdfast {job} continue import-3 --rerun 'docs/*/read' --dry-run
+  holdfast {job} continue --status failed --kind payroll --rerun 'pay *'
   holdfast {job} continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
   holdfast {job} continue --status failed --kind invoice --spread 10m --reason "provider is back"`,
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkContinue}
 	cmd.Flags().StringVar(&spec.From, "from", "", "discard results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
 	names := cmd.Flags().StringArray("rerun", nil, "in a workflow, also run the failed calls with this `name` again, with the same idempotency keys; * matches any text; may be repeated")
-	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
-		if len(*names) > 0 && len(args) == 0 {
-			return cmdline.Usagef("--rerun", "--rerun needs an ID")
+	cmd.PreRun = func(*cobra.Command, []string) {
+		if len(*names) > 0 {
+			spec.Rerun = &registry.Rerun{Names: *names}
 		}
-		return nil
 	}
-	return g.continues(n, cmd, spec, func() *registry.Rerun {
-		if len(*names) == 0 {
-			return nil
-		}
-		return &registry.Rerun{Names: *names}
-	})
+	return g.continues(n, cmd, spec)
 }
 
 func (g *group) jobRestart(n cmdline.Subject) *cobra.Command {
@@ -86,14 +81,13 @@ discards all of its step results, signals and answers, except signals from signa
 spawns its children again; those submitted with an ID keep their results. A delay that has not
 elapsed still applies.` + withPlan + withFilters,
 		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
-	}, &registry.BulkSpec{Action: registry.BulkRestart}, func() *registry.Rerun { return nil })
+	}, &registry.BulkSpec{Action: registry.BulkRestart})
 }
 
-func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec, rerun func() *registry.Rerun) *cobra.Command {
+func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
 	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, n.Expand("also rerun {jobs} and steps that must run at most once, which may repeat their effects"))
 	return g.repairs(n, cmd, spec, func(ctx context.Context, s remote.Server, id string, dryRun bool) error {
 		how := rules.ContinuationOf(*spec)
-		how.Rerun = rerun()
 		if dryRun {
 			return g.previewOne(ctx, s, id, how)
 		}
