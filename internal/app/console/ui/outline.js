@@ -23,6 +23,8 @@ import { noun } from './words.js'
  * @property {boolean} errorInside Whether {@link hasError} is true of any item inside.
  * @property {string} [job] The ID of the process that the row stands for.
  * @property {ProcessRecord} [record]
+ * @property {import('./progress.js').Counts} [counts] The items of a map, by state.
+ * @property {Row} [cause] The call that has failed in an item of a map.
  * @property {Item} [parent]
  * @property {number} level
  * @property {number} position Among its siblings, from 1.
@@ -38,7 +40,7 @@ export const inProgress = (state) => ['running', 'waiting', 'retrying'].includes
  * Reports whether a row has failed, even if a later attempt succeeded.
  * @param {Item} item
  */
-export const hasError = (item) => item.level > 1 && (['failed', 'retrying'].includes(item.state) || item.spans.some((span) => span.kind === 'failed'))
+export const hasError = (item) => item.level > 1 && item.type !== 'item' && (['failed', 'retrying'].includes(item.state) || item.spans.some((span) => span.kind === 'failed'))
 
 const decisions = new Map([['true', 'approved'], ['false', 'rejected']])
 
@@ -88,6 +90,7 @@ export function outline(run, now) {
       if (own && record) [history, inside, innerEnd] = [own, own.root, record.ended_at_ms]
     }
     item.inner = [...inside.inner.values()].map((inner) => itemOf(inner, history, innerEnd, level + 1)).sort((a, b) => a.from - b.from)
+    if (!job && isMap(item)) summarizeMap(item, run.records.get(history.id)?.status.state === 'completed')
     for (const [i, inner] of item.inner.entries()) {
       inner.parent = item
       inner.position = i + 1
@@ -107,6 +110,49 @@ export function outline(run, now) {
     return item
   }
   return Object.assign(itemOf(history.root, history, undefined, 1, run.id), { type: noun(run.records.get(run.id)) })
+}
+
+/**
+ * A map has no entry of its own. It is a scope that contains only numbered scopes.
+ * @param {Item} item
+ */
+const isMap = ({ row, inner }) => !row.type && inner.length > 0 && inner.every((item) => !item.row.type && /^\d+$/.test(item.row.name))
+
+/**
+ * Lists the calls in a scope that have not succeeded, according to the job's own journal.
+ * @param {Row} scope
+ * @returns {Row[]}
+ */
+function unsuccessfulCalls(scope) {
+  const rows = [...scope.inner.values()]
+  // A plain job records no outcome for the children that have succeeded in a group.
+  const joined = rows.some((row) => row.type === 'group')
+  return rows.flatMap((row) => {
+    if (!row.type) return unsuccessfulCalls(row)
+    const succeeded = row.state === 'completed' || joined && row.type === 'child' && row.state === 'waiting'
+    return succeeded || row.type === 'note' ? [] : [row]
+  })
+}
+
+/**
+ * Orders the items of a map by index, gives each a state, and counts them.
+ * @param {Item} map
+ * @param {boolean} jobCompleted Calls that such a job has left open, like a detached child, count as done.
+ */
+function summarizeMap(map, jobCompleted) {
+  map.type = 'map'
+  map.counts = { done: 0, failed: 0, interrupted: 0, unfinished: 0 }
+  map.inner.sort((a, b) => Number(a.row.name) - Number(b.row.name))
+  for (const item of map.inner) {
+    const calls = unsuccessfulCalls(item.row)
+    item.type = 'item'
+    item.cause = calls.findLast((row) => row.state === 'failed')
+    if (item.cause) item.state = 'failed'
+    else if (calls.some((row) => row.state === 'interrupted')) item.state = 'interrupted'
+    else if (calls.length > 0 && !jobCompleted) item.state = 'unfinished'
+    else item.state = 'completed'
+    map.counts[item.state === 'completed' ? 'done' : item.state]++
+  }
 }
 
 /**
@@ -139,10 +185,12 @@ function processTimes(record, lease, now) {
  * Lists the items that are not inside a folded one.
  * @param {Item} item
  * @param {(item: Item) => boolean} isOpen
+ * @param {(item: Item) => boolean} [isHidden]
  * @param {Item[]} [list]
  */
-export function flatten(item, isOpen, list = []) {
+export function flatten(item, isOpen, isHidden, list = []) {
+  if (isHidden?.(item)) return list
   list.push(item)
-  if (isOpen(item)) for (const inner of item.inner) flatten(inner, isOpen, list)
+  if (isOpen(item)) for (const inner of item.inner) flatten(inner, isOpen, isHidden, list)
   return list
 }

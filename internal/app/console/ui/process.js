@@ -12,6 +12,7 @@ import { failureFacts } from './failure_handler.js'
 import { parse } from './json.js'
 import { keysOf, kindAddress, processLink, tags } from './links.js'
 import { Output } from './output.js'
+import { progressBar } from './progress.js'
 import { openQuestions, questionList } from './questions.js'
 import { replayAdvice } from './replay_advice.js'
 import { blockage, lineTold, ranFor, stateMark } from './rows.js'
@@ -79,6 +80,7 @@ export function show(data) {
       fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
       fact('Duration', ranFor(record)),
       fact('Attempts', record.view?.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
+      record.status.state !== 'completed' && fact('Progress', progressBar(record.view?.progress)),
       fact('Usage', ownUsage(record)),
       treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
       fact('Steps wait for', stepWaits(record)),

@@ -4,8 +4,10 @@
 import { now } from './api.js'
 import { attemptList, attemptsPerPage, isRun, jobAttempts, mostLeases, stepAttempts } from './attempts.js'
 import { fact, h } from './dom.js'
+import { parse } from './json.js'
 import { processLink } from './links.js'
 import { inProgress } from './outline.js'
+import { countsText, meter, progressBar } from './progress.js'
 import { copyButton, lineTold } from './rows.js'
 import { addressOf, failedRow, nearest } from './selection.js'
 import { short, spaced } from './text.js'
@@ -57,11 +59,13 @@ export function rowDetails(item, waterfall) {
   const { row, type, state, job } = item
   const log = waterfall.run.logs.get(job ?? item.history.id)
   // A wait writes no lines, and so has lost none.
-  const logs = job || type === 'step' || type === 'scope'
+  const logs = job || type === 'step' || !row.type
   return h('div', { 'data-key': `details of ${row.key}` },
     h('h3', {}, item.level > 1 ? displayName(item) : `This ${type}`, ' ', h('span', { class: state }, [item.level > 1 && type, state].filter(Boolean).join(', '))),
     identity(item),
     item.level > 1 && figures(item, waterfall.items[0].from),
+    part('Items', item.counts && h('div', {}, countsText(item.counts), meter(item.counts))),
+    causeLink(item, item.cause, waterfall),
     item.record ? jobParts(item, waterfall) : entryParts(item, waterfall),
     logs && part('Log', log?.show(item.history.titles, job ? undefined : row.source ?? row.path)))
 }
@@ -131,7 +135,10 @@ function jobParts(item, waterfall) {
       history && output && causeLink(item, failedRow(record, history), waterfall),
     ]),
     level > 1 && output?.type === 'cancelled' && part('Reason', output.message && h('p', {}, output.message)),
-    part('Progress', history && progress && wholeValue(history, progress)),
+    part('Progress', history && progress && [
+      level > 1 && progress.value?.text && !progress.value.cut && progressBar(parse(progress.value.text)),
+      wholeValue(history, progress),
+    ]),
     part('Input', jobInput(record)),
     part('Result', jobResult(record)),
     part('Attempts', attempts.length > 0 && [

@@ -7,6 +7,7 @@ import { go, refresh } from './app.js'
 import { h, update } from './dom.js'
 import { processAddress } from './links.js'
 import { flatten, hasError, inProgress, outline } from './outline.js'
+import { countsText, meter } from './progress.js'
 import { displayName, Reading, rowDetails } from './row_details.js'
 import { Run } from './run.js'
 import { addressOf, causeOf, nearest, readAlong } from './selection.js'
@@ -58,6 +59,8 @@ export class Waterfall {
   folded = false
   shorten = true
   zoom = false
+  /** Whether a map with failed items lists only those. */
+  failedOnly = false
   problem = ''
   timer = 0
 
@@ -73,10 +76,16 @@ export class Waterfall {
   }
 
   /** @param {Item} item */
-  isOpen = (item) => this.opened.get(item.row.key) ?? (item.level === 1 || !item.job && !this.folded)
+  isOpen = (item) => this.opened.get(item.row.key) ?? (item.level === 1 || !item.job && !item.counts && item.type !== 'item' && !this.folded)
 
   /** @param {Item} item */
   canOpen = (item) => item.inner.length > 0 || item.level > 1 && Boolean(item.record) && (item.history.id !== item.job || item.history.more)
+
+  /**
+   * The item with the selected row always stays, since a link can lead to any row.
+   * @param {Item} item
+   */
+  isFilteredOut = (item) => this.failedOnly && Boolean(item.parent?.counts?.failed) && !item.cause && !`${this.selected}/`.startsWith(`${addressOf(item)}/`)
 
   /** @param {number} spare */
   inView(spare) {
@@ -109,7 +118,10 @@ export class Waterfall {
     if (chosen === null) {
       const cause = await causeOf(this.run)
       // A step that has recovered stays selected, because its error may be being read.
-      if (cause && cause !== this.selected && this.chosen === null) this.seek(cause)
+      if (cause && cause !== this.selected && this.chosen === null) {
+        this.seek(cause)
+        this.failedOnly ||= this.run.records.get(this.run.id).status.state === 'failed'
+      }
     }
     await readAlong(this.run, this.selected)
   }
@@ -159,7 +171,7 @@ export class Waterfall {
     for (let outer = this.current.parent; outer; outer = outer.parent) {
       if (!this.isOpen(outer)) this.current = outer
     }
-    this.items = flatten(root, this.isOpen)
+    this.items = flatten(root, this.isOpen, this.isFilteredOut)
     this.axis = this.axisOf(flatten(root, (item) => !item.job || this.isOpen(item)))
   }
 
@@ -208,9 +220,9 @@ export class Waterfall {
     const { items, run, axis, current } = this
     if (!axis || !current) return []
     const loading = [...run.histories.values()].find((history) => history.more && history.events.length > 0)
-    /** @type {(name: 'shorten' | 'zoom', text: string) => Element} */
+    /** @type {(name: 'shorten' | 'zoom' | 'failedOnly', text: string) => Element} */
     const option = (name, text) => h('label', { class: 'check', 'data-key': name },
-      h('input', { type: 'checkbox', checked: this[name], onchange: () => { this[name] = !this[name]; this.arrange() } }), h('span', {}, text))
+      h('input', { type: 'checkbox', checked: this[name], onchange: () => this.toggleOption(name) }), h('span', {}, text))
     /** @param {KeyboardEvent} event */
     const leavePanel = (event) => {
       if (event.key === 'Escape') this.tree()?.focus()
@@ -220,6 +232,7 @@ export class Waterfall {
         h('p', { role: 'status', class: this.problem && 'alarm' }, this.problem || loading && `Loading events, ${number(loading.events.length)} so far…`),
         axis.canShorten && this.hasSteps() && option('shorten', 'Shorten long waits'),
         (this.zoom || items.length > rowsInView) && option('zoom', 'Zoom to the rows in view'),
+        items.some((item) => item.counts?.failed) && option('failedOnly', 'Only failed items'),
         items[0].errorInside && h('button', { type: 'button', class: 'quiet', 'data-key': 'error', onclick: () => this.nextError() }, 'Next error'),
         items.some((item) => item.level > 1 && item.inner.length > 0) && h('button', { type: 'button', class: 'quiet', 'data-key': 'fold', onclick: () => this.foldAll() }, this.folded ? 'Unfold all' : 'Fold all')),
       h('div', { class: 'frame' },
@@ -273,8 +286,9 @@ export class Waterfall {
     h('span', { class: 'unseen' }, [name, type, state, took, note !== type && note !== state && note].filter(Boolean).join(', ')),
     h('span', { class: 'name', 'aria-hidden': 'true', style: { '--level': String(level - 1) } },
       h('span', { class: 'fold', onclick: canOpen && ((/** @type {Event} */ event) => { event.stopPropagation(); this.toggle(item) }) }, canOpen && h('svg', { viewBox: '0 0 16 16' }, h('path', { d: 'M6 4l4 4-4 4' }))),
-      h('svg', { class: 'mark', viewBox: '0 0 16 16' }, h('path', { d: icons[type === 'scope' ? type : state] ?? 'M3.5 8h9' })),
-      h('b', {}, name), h('small', { class: (hasError(item) || item.errorInside && !this.isOpen(item)) && 'alarm' }, note)),
+      h('svg', { class: 'mark', viewBox: '0 0 16 16' }, h('path', { d: icons[type === 'scope' || type === 'map' ? 'scope' : state] ?? 'M3.5 8h9' })),
+      h('b', {}, name), h('small', { class: (hasError(item) || item.errorInside && !this.isOpen(item)) && 'alarm' }, note),
+      item.counts && meter(item.counts)),
     h('span', { class: 'took', 'aria-hidden': 'true' }, took),
     h('div', { class: 'track' }, item.spans.map(({ kind, from, to }, i) => h('i', {
       class: [kind, from === to && 'point', inProgress(state) && i === item.spans.length - 1 && 'open'].filter(Boolean).join(' '),
@@ -347,6 +361,15 @@ export class Waterfall {
     if (item.record && this.isOpen(item)) this.after(this.run.readHistory(item.record))
   }
 
+  /** @param {'shorten' | 'zoom' | 'failedOnly'} name */
+  toggleOption(name) {
+    this[name] = !this[name]
+    if (name === 'failedOnly') {
+      for (const map of this.items.filter((item) => item.counts?.failed)) this.opened.set(map.row.key, true)
+    }
+    this.arrange()
+  }
+
   foldAll() {
     this.folded = !this.folded
     this.opened.clear()
@@ -394,7 +417,9 @@ export class Waterfall {
  * @param {boolean} open
  * @param {boolean} selected
  */
-function noteOf({ row, type, state, record, inner, errorInside, level }, open, selected) {
+function noteOf({ row, type, state, record, inner, errorInside, level, counts, cause }, open, selected) {
+  if (counts) return countsText(counts)
+  if (cause && !open) return short(failure(cause.events.findLast(({ line }) => line.error)?.line.error ?? {}), 96)
   // Many children can be compared by their errors. Any other error is only in the panel.
   const error = record?.status.await_output
   if (level > 1 && error && state === 'failed' && !selected && !(open && errorInside)) return short(failure(error), 96)
@@ -404,7 +429,7 @@ function noteOf({ row, type, state, record, inner, errorInside, level }, open, s
   if (inner.length > 0 && !open && (errorInside || type !== 'question')) return `${count(inner.length, 'row')}${errorInside ? ', with errors' : ''}`
   if (row.events.some(({ line }) => line.kind === 'result' && line.traceback)) return 'handled an error'
   if (attempts > 1) return count(attempts, 'attempt')
-  return ['step', 'scope', row.name].includes(type) ? '' : type
+  return ['step', 'scope', 'item', row.name].includes(type) ? '' : type
 }
 
 /** @param {Axis} axis */
