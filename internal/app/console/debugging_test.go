@@ -154,8 +154,8 @@ func testFailedTool(t *testing.T, s *site, b *browser) {
 		b.press(kb.Escape)
 		b.focused("[role=tree]", "")
 	})
-	b.click("Continue")
-	b.see("It keeps its ID and these steps: small-model.")
+	b.click("Repair")
+	b.see("keeps 1 result", "lookup_order (turn/tools/call)")
 }
 
 // tabTo presses the tab key until the focus is on such an element.

@@ -3,12 +3,151 @@
 package console_test
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
+
+func TestRepairDialog(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
+	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
+	t.Run("3 of 200 items", func(t *testing.T) { testRepairOfAMap(t, s, b.in(t)) })
+	t.Run("handled failures", func(t *testing.T) { testRerun(t, s, b.in(t)) })
+	b.fine()
+}
+
+// repairBy opens the Repair dialog, and chooses a way.
+func (b *browser) repairBy(way string) {
+	b.t.Helper()
+	b.click("Repair")
+	b.fill("way", way)
+}
+
+func testRepairOfAMap(t *testing.T, s *site, b *browser) {
+	var fixed atomic.Bool
+	var reads atomic.Int32
+	s.runWorker(t, func(w *work.Worker) {
+		work.HandleWorkflow(w, "import", func(ctx context.Context, run *work.Run, _ any) ([]int, error) {
+			docs, err := work.Do(ctx, run, "list", func(context.Context) (docs []int, _ error) {
+				for i := range 200 {
+					docs = append(docs, i)
+				}
+				return docs, nil
+			})
+			if err != nil {
+				return nil, err
+			}
+			return work.Map(ctx, run, "docs", docs, 20, func(ctx context.Context, doc int) (int, error) {
+				return work.Do(ctx, run, "read", func(context.Context) (int, error) {
+					if fixed.Load() {
+						reads.Add(1)
+					} else if doc%70 == 9 {
+						return 0, work.Fail("unreadable", errors.New("unknown encoding"))
+					}
+					return doc, nil
+				})
+			})
+		})
+	})
+	s.submit(t, "import", "import-1")
+	s.awaitFinished(t, "import-1")
+	failed, err := s.GetProcess(t.Context(), "import-1")
+	check(t, err)
+
+	b.open("process?id=import-1")
+	b.see("197 done, 3 failed")
+	b.outlined("import-1 .list .docs ..9 ...read ..79 ..149")
+	b.picture()
+	b.accessible()
+	b.repairBy("copy")
+	b.see("Warning: The copy runs every step again")
+	b.fill("way", "from")
+	b.see("Enter the path")
+	b.fill("from", "docs")
+	b.see("keeps 1 result.", "Warning: Finished steps")
+	t.Run("in a small window", func(t *testing.T) {
+		b := b.in(t)
+		b.size(320, 480)
+		defer b.size(1280, 900)
+		b.fill("way", "restart")
+		b.see("Discards 3 failures and 198 results", "and 196 more", "Warning: Finished steps")
+		b.await("the dialog fits, with its button in view", `(() => {
+			const dialog = document.querySelector('dialog'), button = dialog.querySelector('.strong'), { right, bottom } = button.getBoundingClientRect()
+			return dialog.scrollWidth <= dialog.clientWidth && document.elementFromPoint(right - 8, bottom - 8) === button
+		})()`)
+		b.picture()
+	})
+
+	fixed.Store(true)
+	b.fill("way", "continue")
+	b.see("Discards 3 failures, keeps 198 results.", "It keeps its ID and its idempotency keys.")
+	b.offers("dialog .warnings p, dialog legend", "")
+	b.fill("reason", "the parser is fixed")
+	b.click("Repair job")
+	b.see("Repaired")
+	s.awaitFinished(t, "import-1")
+	b.open("process?id=import-1")
+	b.see("Completed", "200 done")
+	b.outlined("import-1 .list .docs .continue")
+	if got := reads.Load(); got != 3 {
+		t.Errorf("the repair read %d documents, want 3", got)
+	}
+	b.await("the header's times begin before the failure", fmt.Sprintf(`window.loading ??= import('./process.js')
+		.then((page) => page.load(new URLSearchParams(location.search))).then((data) => { window.earliest = data.earliest }), window.earliest < %d`, failed.EndedAtMs))
+	t.Run("repaired", func(t *testing.T) { b.in(t).picture() })
+}
+
+func testRerun(t *testing.T, s *site, b *browser) {
+	var fixed atomic.Bool
+	s.runWorker(t, func(w *work.Worker) {
+		work.HandleWorkflow(w, "payroll", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+			var unpaid []string
+			for _, name := range []string{"<b>a/n%n", "ben", "*", "cy"} {
+				_, err := work.Do(ctx, run, "pay "+name, func(context.Context) (bool, error) {
+					if name != "cy" && !fixed.Load() {
+						return false, work.Fail("declined", errors.New("the bank is closed"))
+					}
+					return true, nil
+				})
+				if err != nil {
+					unpaid = append(unpaid, name)
+				}
+			}
+			if fixed.Load() {
+				return nil, work.Fail("unpaid", fmt.Errorf("still unpaid: %v", unpaid))
+			}
+			return nil, errors.New("some are unpaid")
+		})
+	})
+	s.submit(t, "payroll", "may", work.Backoff(time.Hour, time.Hour))
+	b.open("process?id=may")
+	b.see("Recorded failures: pay <b>a/n%n, pay ben and pay *.", "holdfast job cancel --force may")
+	t.Run("retrying", func(t *testing.T) { b.in(t).picture() })
+	_, err := s.AppendEvent(t.Context(), "may", registry.ForcedCancelRequest("may", nil), nil)
+	check(t, err)
+	s.awaitFinished(t, "may")
+
+	fixed.Store(true)
+	b.open("process?id=may")
+	b.click("Repair")
+	b.see("Discards nothing, keeps 1 result and 3 failures.")
+	b.await("a name that is also a pattern cannot be ticked", `document.querySelector('dialog [value="pay *"]').disabled`)
+	b.click("pay <b>a/n%n")
+	b.see("Discards 1 failure, keeps 1 result and 2 failures.", "Warning: Calls followed")
+	b.picture()
+	b.accessible()
+	b.fill("reason", "the bank is open")
+	b.click("Repair job")
+	b.see("still unpaid: [ben *]")
+}
 
 func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
 	for _, id := range []string{"renewal-1", "renewal-2"} {
@@ -21,12 +160,12 @@ func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
 	b.click("Continue")
 	b.see("2 keep their delays, due in 30 days.")
 	b.open("process?id=renewal-1")
-	b.click("Continue")
+	b.click("Repair")
 	b.see("It keeps its delay, and is ready in 30 days.")
 	b.open("process?id=renewal-2")
-	b.click("Retry")
+	b.repairBy("copy")
 	b.fill("reason", "it is needed")
-	b.click("Retry job")
+	b.click("Repair job")
 	b.see("Caused by\nrenewal-2", "Starting in 30 days")
 }
 

@@ -35,6 +35,7 @@ func TestADivergedJobShowsWhatToDo(t *testing.T) {
 	b.outlined("order-17 .charge")
 	b.openDetails()
 	b.see("ship is missing", "2, strict", "Retrying in", "holdfast job release --lenient order-17")
+	b.see("branch on the job’s version", "holdfast job cancel --force order-17 and then holdfast job restart order-17")
 	if text := b.text(); strings.Contains(text, "trace") {
 		t.Errorf("the page says:\n%s", text)
 	}

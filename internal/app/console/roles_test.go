@@ -67,8 +67,8 @@ func testButtonsOfRoles(t *testing.T, s *site, b *browser) {
 	check(t, s.SetLimit(t.Context(), registry.LimitTarget{Key: "api"}, registry.Limit{Running: new(uint64(1))}))
 	pages := [...]string{"process?id=running", "process?id=delayed", "process?id=failed", "schedules", "limits", "failures"}
 	for role, buttons := range map[registry.Role][len(pages)]string{
-		registry.RoleOperator:  {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Continue,Retry", "Run,Pause", "Pause", "Continue,Restart"},
-		registry.RoleApp:       {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Continue,Retry", "Run"},
+		registry.RoleOperator:  {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Repair", "Run,Pause", "Pause", "Continue,Restart"},
+		registry.RoleApp:       {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Repair", "Run"},
 		registry.RoleSubmitter: {"Signal", "Signal"},
 		registry.RoleObserver:  {},
 	} {

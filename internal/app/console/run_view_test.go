@@ -252,9 +252,9 @@ func testLongNumbers(t *testing.T, s *site, b *browser) {
 		t.Errorf("the signal is %s", events.Items[0].Payload)
 	}
 	s.fail(t, "ledger-1", "closed", "")
-	b.click("Retry")
+	b.repairBy("copy")
 	b.fill("reason", "it is open")
-	b.click("Retry job")
+	b.click("Repair job")
 	b.focused("h1", "ledger-1-retry-1")
 	again, err := s.GetProcess(t.Context(), "ledger-1-retry-1")
 	check(t, err)

@@ -77,9 +77,9 @@ func TestUsageAndBudgets(t *testing.T) {
 	check(t, s.RaiseBudget(ctx, "small", tokens(1), "more"))
 	b.open("process?id=small")
 	b.see("Spent 0 of 8 tokens")
-	b.click("Retry")
+	b.repairBy("copy")
 	b.fill("reason", "once more")
-	b.click("Retry job")
+	b.click("Repair job")
 	b.see("Caused by\nsmall", "Spent 0 of 7 tokens")
 	b.fine()
 }

@@ -60,15 +60,18 @@ func TestRunView_Workflow(t *testing.T) {
 		b.panelHas(text)
 	}
 	b.picture()
-	b.click("Continue")
+	b.click("Repair")
 	b.see(`may have called "release"`, "use restart", "--from work.cancel/5")
+	b.await("it cannot be confirmed", `document.querySelector('dialog .strong').disabled`)
+	b.fill("way", "end")
+	b.see("keeps 1 result")
 
 	b.open("process?id=trip-1")
 	b.outlined("trip-1 .flight .sleep .timeout .car/deadline .hotel .continue .cancellation")
-	b.click("Continue")
-	b.see("these steps: flight and hotel.")
+	b.click("Repair")
+	b.see("keeps 1 result", "Stays failed: hotel.")
 	b.fill("reason", "canceled by mistake")
-	b.click("Continue job")
+	b.click("Repair job")
 	b.outlined("trip-1 .flight .sleep .timeout .car/deadline .hotel .continue")
 	b.fine()
 }

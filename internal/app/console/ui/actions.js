@@ -5,22 +5,16 @@ import { call, now } from './api.js'
 import { ask } from './ask.js'
 import { field, h } from './dom.js'
 import { parse } from './json.js'
-import { processAddress } from './links.js'
-import { fromField, shellOperand, short, toField } from './text.js'
-import { cleanupMs, count, list, noun, span, within } from './words.js'
+import { repair, retry } from './repair.js'
+import { fromField, short, toField } from './text.js'
+import { cleanupMs, count, noun, span } from './words.js'
 
-const names = (all) => list(all.map((name) => short(name)))
-
-// actionsOf returns what can be done to a process now. titles has the display names of its steps.
+// actionsOf returns what can be done to a process now.
 // method is the call whose roles may do it, which is narrower than AppendEvent or Batch.
-export function actionsOf(record, lease, titles) {
+export function actionsOf(record, lease, history) {
   const id = record.id
-  if (record.status.state !== 'running') {
-    return [
-      record.status.state !== 'completed' && { name: 'Continue', method: 'ContinueProcess', act: () => goOn(id, noun(record), titles) },
-      !record.runs?.failure_of && { name: 'Retry', method: 'RetryJob', act: () => again(record) },
-    ].filter(Boolean)
-  }
+  if (record.status.state === 'completed') return record.runs?.failure_of ? [] : [{ name: 'Retry', method: 'RetryJob', act: () => retry(record) }]
+  if (record.status.state !== 'running') return [{ name: 'Repair', method: 'ContinueProcess', act: () => repair(record, history) }]
   const held = lease && lease.expires_at_epoch_ms > now()
   return [
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', method: 'UpdateProcess', act: () => runNow(id, noun(record)) },
@@ -29,22 +23,6 @@ export function actionsOf(record, lease, titles) {
     { name: 'Cancel', method: 'CancelJob', act: () => cancel(record, noun(record)) },
   ].filter(Boolean)
 }
-
-const goOn = (id, job, titles) => ask({
-  title: `Continue ${short(id)}?`,
-  async text() {
-    const { kept, children, handled, handled_by: ancestor, not_before_ms: due } = await call('PreviewContinue', { process_id: id })
-    return [
-      `Starts a new generation of this ${job}. It keeps its ID${kept.length > 0 ? ` and these steps: ${list(kept.map((path) => titles.get(path) ?? path))}` : ''}. Its attempt count is reset.`,
-      due ? `It keeps its delay, and is ready ${within(due, now())}.` : 'It is ready immediately.',
-      children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
-      handled.length > 0 && `The failure of ${names(handled)} is kept, because this ${job} has handled it.`,
-      ancestor && `Warning: ${short(ancestor)} has proceeded without it and may have done the work another way.`,
-    ].filter(Boolean).join(' ')
-  },
-  button: `Continue ${job}`,
-  act: ({ reason }) => call('ContinueProcess', { process_id: id, how: { reason } }),
-})
 
 const cancel = ({ id, runs, policy, descendants }, job) => ask({
   title: `Cancel ${short(id)}?`,
@@ -76,33 +54,6 @@ const release = (id, lease, job) => ask({
     completion: { process_id: id, lease_token: lease.lease_token }, failure: { code: 'released', message: reason },
   }),
 })
-
-const checkbox = (name, text) => h('label', { class: 'check' }, h('input', { type: 'checkbox', name, value: '1' }), h('span', {}, text))
-
-function again(record) {
-  const succeeded = record.status.state === 'completed'
-  const due = record.runs?.not_before_ms
-  return ask({
-    title: `Retry ${short(record.id)}?`,
-    text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged, and its signals and answers are not copied' +
-      (record.unique && !succeeded ? ', except the signals of signal-or-submit.' : '.') +
-      (record.budget ? ' The copy gets a new budget of the initial size.' : '') +
-      (record.budgets?.some((budget) => budget.process_id !== record.id) ? ' The budgets of its ancestors do not limit the copy.' : '') +
-      (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If its work is already running or has succeeded, that is shown instead.'),
-    button: `Retry ${noun(record)}`,
-    fields: [
-      !succeeded && checkbox('another', 'Start another copy, regardless of earlier retries (--again)'),
-      checkbox('once', 'Also repeat at-most-once jobs and steps (--include-once)'),
-    ],
-    async act({ reason, another, once }, key) {
-      const request = { job_id: record.id, again: succeeded || Boolean(another), include_once: Boolean(once), reason, request_id: key }
-      const { job } = await call('RetryJob', request).catch((error) => {
-        throw error.code === 'Unsupported' ? new Error(`This is unavailable until all nodes are upgraded. Run: holdfast job retry ${shellOperand(record.id)}`) : error
-      })
-      return processAddress(job.id)
-    },
-  })
-}
 
 // signals are the types of events that others may send to a process.
 const signals = (record) => record.event_types.filter((type) => !type.name.startsWith('process.') && !['work.step', 'work.progress'].includes(type.name)).map((type) => type.name)

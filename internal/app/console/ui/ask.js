@@ -7,33 +7,48 @@ import { field, h, showDialog, update } from './dom.js'
 
 export const random = (bytes) => [...crypto.getRandomValues(new Uint8Array(bytes))].map((byte) => byte.toString(16).padStart(2, '0')).join('')
 
+// A preview can be costly, so it waits for a pause in the typing.
+const typingPauseMs = 250
+
 // ask shows a dialog, and acts when it is confirmed. text tells what will happen, and to
 // how many. If it is a function, it asks the cluster, and nobody can confirm before the
 // answer is there. act gets the fields and a key, which stays the same when somebody tries
 // again, so that nothing happens twice. If act returns an address, that page is opened.
-export function ask({ title, text, button, keep = 'Not now', fields = [], reason = true, act }) {
+// choices are the fields that text depends on: it gets their values, and is called again when
+// they change. It may return { plan, warnings }, which go above and below them.
+export function ask({ title, text, button, keep = 'Not now', choices = [], fields = [], reason = true, act }) {
   const key = random(8)
   const problem = h('p', { class: 'problem', role: 'alert' })
   const leave = h('button', { type: 'button', onclick: () => dialog.close() }, keep)
   const send = h('button', { class: 'strong' }, button)
-  const told = h('p', { id: 'told', 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
-  if (typeof text !== 'string') {
+  const told = h('div', { id: 'told', 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
+  const warned = h('div', { class: 'warnings', 'aria-live': 'polite' })
+  const chosen = h('div', { class: 'choices', oninput: () => schedulePreview(typingPauseMs) }, choices)
+  const values = () => Object.fromEntries(new FormData(send.form))
+  let timer
+  function schedulePreview(delayMs) {
     send.disabled = true
-    text().then((answer) => {
-      update(told, answer)
-      send.disabled = false
-    }, (error) => {
-      told.remove()
-      update(problem, error.message)
-    })
+    clearTimeout(timer)
+    timer = setTimeout(preview, delayMs)
   }
+  async function preview() {
+    const asked = timer
+    const answer = await text(values()).catch((error) => ({ error }))
+    if (asked !== timer) return // the choices have changed since
+    update(told, answer.error ? h('p', { class: 'problem' }, answer.error.message) : answer.plan ?? answer)
+    update(warned, answer.warnings?.map((warning) => warning && h('p', {}, h('b', {}, 'Warning: '), warning)))
+    update(problem)
+    send.disabled = Boolean(answer.error)
+  }
+  if (typeof text !== 'string') schedulePreview(0)
   async function onsubmit(event) {
     event.preventDefault()
     const focused = document.activeElement
     send.disabled = true
+    chosen.inert = true
     update(problem)
     try {
-      const next = await act(Object.fromEntries(new FormData(event.currentTarget)), key)
+      const next = await act(values(), key)
       dialog.close()
       forget()
       announce('Done.')
@@ -41,11 +56,13 @@ export function ask({ title, text, button, keep = 'Not now', fields = [], reason
     } catch (error) {
       update(problem, error.message)
       send.disabled = false
+      chosen.inert = false
       focused.focus()
+      problem.scrollIntoView({ block: 'nearest' })
     }
   }
   const dialog = showDialog({ 'aria-labelledby': 'asked', 'aria-describedby': 'told' }, h('form', { onsubmit },
-    h('h2', { id: 'asked' }, title), told, fields,
+    h('h2', { id: 'asked' }, title), told, chosen, warned, fields,
     reason && field('Reason', h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })),
     problem,
     h('div', { class: 'buttons' }, leave, send)))

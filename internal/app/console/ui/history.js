@@ -129,6 +129,14 @@ export class History {
   }
 
   /**
+   * Returns the display paths of the recorded failures.
+   * @param {Set<number>} [except] The sequences of those to leave out.
+   */
+  failureNames(except) {
+    return this.events.flatMap(({ path, sequence }) => path && !except?.has(sequence) ? [path.replace(/%2F|%25/g, decodeURIComponent)] : [])
+  }
+
+  /**
    * Replaces the start of an event's value and texts with all of them.
    * @param {Event} event
    */

@@ -20,7 +20,7 @@ import { short, spaced } from './text.js'
 import { budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
+import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, elapsed, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Job')
@@ -53,13 +53,36 @@ export async function load(params) {
   const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
   const { kind } = record.identity
   const needsWorker = record.view && !['running', 'finished'].includes(record.view.phase)
-  const [around, alone, questions] = await Promise.all([
-    aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history), waterfall.readSelected(),
+  const [around, alone, questions, earliest] = await Promise.all([
+    aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history),
+    lastRepair(record) && earliestTime(record, history, view), waterfall.readSelected(),
   ])
   return {
     record, lease, history, questions, waterfall, output, wakes: wakes.events, grants: grants.grants, moreGrants: Boolean(grants.next_page_token),
-    children: children.records, childCount: children.total, around, alone,
+    children: children.records, childCount: children.total, around, alone, earliest,
   }
+}
+
+const lastRepair = (record) => record.past_lives?.findLast((life) => !life.as_new)
+
+// earliestTime is the first that is still known of a repaired job, whose record has only the times of its
+// current generation. The repair may have discarded the first event, so the previous generation is read too.
+async function earliestTime(record, history, cache) {
+  cache.earlier ??= await optional(read('EarlierEvents', { process_id: record.id, page: { size: 1 } })) ?? { events: [] }
+  const earlier = cache.earlier.events.map(({ occurred_at: at }) => at.secs_since_epoch * 1000 + at.nanos_since_epoch / 1e6)
+  const known = Math.min(record.created_at_ms, record.past_lives[0].ended_at_ms || Infinity, ...earlier)
+  return history.events.reduce((first, event) => Math.min(first, event.row?.bars?.[0].from ?? event.at_ms), known)
+}
+
+function times({ record, earliest }) {
+  const start = earliest ?? record.created_at_ms
+  const later = (ms) => ms && (date(ms) === date(start) ? clock : instant)(ms)
+  return [
+    fact(earliest ? 'First activity' : 'Submitted', instant(start)),
+    fact('Repaired', later(lastRepair(record)?.continued_at_ms)),
+    fact('Finished', later(record.ended_at_ms)),
+    fact('Duration', earliest ? elapsed(Math.max(0, (record.ended_at_ms || now()) - earliest)) : ranFor(record)),
+  ]
 }
 
 export function show(data) {
@@ -72,14 +95,12 @@ export function show(data) {
       h('p', {}, stateMark(record), h('span', {}, summary(withTitles(record, history), lease))),
       blockage(record),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
-      h('div', { class: 'actions' }, actionsOf(record, lease, history.titles).map(({ name, method, act }) => action(method, name, null, act)))),
+      h('div', { class: 'actions' }, actionsOf(record, lease, history).map(({ name, method, act }) => action(method, name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
       fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind))),
       fact('Workflow', record.runs?.workflow),
-      fact('Submitted', instant(record.created_at_ms)),
-      fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
-      fact('Duration', ranFor(record)),
-      fact('Attempts', record.view?.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
+      times(data),
+      fact(lastRepair(record) ? 'Attempts since repair' : 'Attempts', record.view?.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
       record.status.state !== 'completed' && fact('Progress', progressBar(record.view?.progress)),
       fact('Usage', ownUsage(record)),
       treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
@@ -92,7 +113,7 @@ export function show(data) {
       fact('Descendants', descendantsTold(record.descendants)),
       fact('Keys', keysOf(record).length > 0 && tags(keysOf(record))),
       fact('Labels', record.policy?.labels && tags([], record.policy.labels))),
-    replayAdvice(record),
+    replayAdvice(record, history),
     budgetSection(record),
     questionList(record.id, questions),
     data.waterfall.show(),

@@ -2,8 +2,8 @@
 // What has gone wrong in a job's replay, and what to do. `holdfast job get` gives the same advice.
 
 import { h } from './dom.js'
-import { shellOperand } from './text.js'
-import { failing } from './words.js'
+import { shellOperand, short } from './text.js'
+import { failing, firstFew } from './words.js'
 
 /**
  * A failure has only a code and a message, so the two calls are taken from the message, as the Go worker,
@@ -36,8 +36,12 @@ function bothCalls(message) {
 /** @type {(title: string, ...content: unknown[]) => Element} */
 const advice = (title, ...content) => h('section', { class: 'advice', 'data-key': 'advice' }, h('h2', {}, title), content)
 
-/** @param {import('./history.js').ProcessRecord} record */
-export function replayAdvice(record) {
+/**
+ * @param {import('./history.js').ProcessRecord} record
+ * @param {import('./history.js').History} history
+ */
+export function replayAdvice(record, history) {
+  const command = (/** @type {string} */ words) => h('code', {}, `holdfast job ${words} ${shellOperand(record.id)}`)
   const { await_output: output } = record.status
   // A job with causes has the code of one of them, which may be a child.
   const { code, message = '' } = (output ? !output.raw?.causes && output : failing(record).attempt) || {}
@@ -45,13 +49,20 @@ export function replayAdvice(record) {
     return advice('The replay keeps restarting',
       h('p', {}, 'The handler’s own timeouts keep firing during its replay. Move delays into steps, lengthen the timeouts, or reduce the load on the worker.'))
   }
+  const retrying = failing(record).attempt && !record.runs.cancellation && !['replay_diverged', 'not_deterministic'].includes(code)
+  if (retrying && record.runs.workflow && history.failures.size > 0) {
+    const names = history.failureNames()
+    return advice('Retries do not run recorded failures again',
+      h('p', {}, `Recorded failures: ${short(firstFew(names), 300)}.`),
+      h('p', {}, 'To run one again, run ', command('cancel --force'), ', and then tick it under Repair, or run ', command('continue --rerun NAME')))
+  }
   if (code !== 'replay_diverged' || record.runs?.lenient) return false
-  const command = (/** @type {string} */ words) => h('code', {}, `holdfast job ${words} ${shellOperand(record.id)}`)
   const remedies = output
     ? [['This job runs at most once, so it is not retried. Deploy code that makes the recorded calls, then run ', command('continue --include-once')]]
     : [
-        'Roll back, or deploy code that makes the recorded calls. The job then recovers by itself.',
+        'Raise the handler’s version and branch on the job’s version, so that this job makes its recorded calls, or roll back. The job then recovers by itself.',
         ['Or let it take the new path, which may repeat or skip effects: ', command('release --lenient')],
+        ['If it has undone its work, as with a refund, instead run ', command('cancel --force'), ' and then ', command('restart')],
       ]
   return advice('The replay has diverged', bothCalls(message), remedies.map((remedy) => h('p', {}, remedy)))
 }

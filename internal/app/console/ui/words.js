@@ -50,6 +50,9 @@ export function list(words) {
   return words.length < 2 ? words.join('') : `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`
 }
 
+// firstFew lists the start of what may be thousands: "a, b, c, d, e and 195 more".
+export const firstFew = (words, total = words.length) => list(total > 5 ? [...words.slice(0, 5), `${number(total - 5)} more`] : words)
+
 // sentence begins with a capital, unless that is a name such as n1, and ends with a
 // full stop.
 export const sentence = (text) => text && (/^\w*\d/.test(text) ? text[0] : text[0].toUpperCase()) + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.')

@@ -1,0 +1,186 @@
+// @ts-check
+// The dialog that runs a finished job again. It shows the cluster's plan for each choice before anything changes.
+
+import { call, now } from './api.js'
+import { ask } from './ask.js'
+import { field, h } from './dom.js'
+import { processAddress } from './links.js'
+import { fromField, shellOperand, short } from './text.js'
+import { count, firstFew, noun, number, within } from './words.js'
+
+/**
+ * @typedef {import('./history.js').History} History
+ * @typedef {import('./history.js').ProcessRecord} ProcessRecord
+ * @typedef {Record<string, string>} Values Those of the dialog's fields.
+ * @typedef {{plan: unknown, warnings: unknown[]}} Preview
+ */
+
+/** As registry.MaxRerunNames. */
+const maxRerunNames = 100
+
+/** The labels have the CLI's words, which the cluster uses when it rejects a repair. */
+const ways = {
+  continue: 'Continue',
+  end: 'Keep every result (--from work.end)',
+  from: 'Repeat from a step (--from)',
+  restart: 'Restart',
+  copy: 'Retry as a copy',
+}
+
+/** @type {(name: string, text: unknown, props?: object) => Element} */
+const checkbox = (name, text, props) => h('label', { class: 'check' }, h('input', { type: 'checkbox', name, ...props }), h('span', {}, text))
+
+const onceField = () => checkbox('once', 'Also repeat at-most-once jobs and steps (--include-once)')
+
+export const rerunField = () => field('Calls to run again (--rerun): one name per line, and * matches any text', h('textarea', { name: 'rerun', rows: 1, spellcheck: 'false' }))
+
+/**
+ * Returns the ticked and the typed names. Without any, it returns undefined, because a node of 0.5.0 rejects the field.
+ * @param {Values} values
+ */
+export function rerunOf(values) {
+  const ticked = Object.keys(values).filter((name) => name.startsWith('failure-')).map((name) => values[name])
+  const typed = (values.rerun ?? '').split('\n').map(fromField).filter(Boolean)
+  const names = [...ticked, ...typed]
+  return names.length > 0 ? { names } : undefined
+}
+
+/** @param {Values} values */
+function continuationOf(values) {
+  const how = { include_once: Boolean(values.once), reason: values.reason }
+  if (values.way === 'restart') return { ...how, restart: true }
+  if (values.way !== 'from') return { ...how, from: values.way === 'end' ? 'work.end' : '', rerun: rerunOf(values) }
+  const from = fromField(values.from)
+  if (!from) throw new Error('Enter the path of a step or scope, such as order/charge.')
+  return { ...how, from }
+}
+
+/** @type {(path: string, history: History) => string} */
+const callName = (path, { titles }) => titles.has(path) ? `${short(titles.get(path))} (${short(path)})` : short(path)
+
+/**
+ * Offers the failures outside a workflow's verdict. The preview cannot supply them, since it may be rejected until one is ticked.
+ * @param {ProcessRecord} record
+ * @param {History} history
+ */
+function handledFailures(record, history) {
+  const names = history.failureNames(new Set(record.status.await_output?.raw?.workflow?.discard))
+  if (names.length === 0) return ''
+  const boxes = names.slice(0, maxRerunNames).map((name, i) => {
+    const disabled = name.includes('*') // it cannot be escaped, and a tick must select one call
+    return checkbox(`failure-${i}`, [callName(name, history), disabled && h('small', {}, ' Its * can match other calls too. Type it below, and check the plan.')], { value: name, disabled })
+  })
+  return h('fieldset', {}, h('legend', {}, 'Handled failures to run again', names.length > boxes.length && ` (the first ${boxes.length} of ${number(names.length)})`), boxes)
+}
+
+/**
+ * @param {any} plan A registry.ContinuePlan.
+ * @param {History} history
+ */
+function planLines(plan, history) {
+  const { discarded = 0, discarded_failures: failures = 0, discarded_finished: finished = 0, kept = 0, kept_failures: staying = 0 } = plan
+  const open = discarded - failures - finished
+  const parts = [failures > 0 && count(failures, 'failure'), finished > 0 && count(finished, 'result'), open > 0 && count(open, 'unfinished call')].filter(Boolean)
+  /** @type {(paths: string[], total: number) => string} */
+  const calls = (paths, total) => firstFew(paths.map((path) => callName(path, history)), total)
+  /** @type {(question: {name: string, approvers?: string[]}) => string} */
+  const question = ({ name, approvers = [] }) => `${callName(name, history)} (${approvers.length > 0 ? `approvers: ${approvers.join(', ')}` : 'any approver'})`
+  return [
+    h('b', {}, `Discards ${firstFew(parts) || 'nothing'}, keeps ${count(kept, 'result')}${staying > 0 ? ` and ${count(staying, 'failure')}` : ''}.`),
+    discarded > 0 && `Runs again: ${calls(plan.discarded_names, discarded)}.`,
+    staying > 0 && `Stays failed: ${calls(plan.kept_failure_names, staying)}.`,
+    plan.reopened > 0 && `Asks again: ${firstFew(plan.questions.map(question), plan.reopened)}.`,
+    plan.new_keys ? 'It keeps its ID, and gets new idempotency keys.' : 'It keeps its ID and its idempotency keys.',
+  ]
+}
+
+/**
+ * @param {History} history
+ * @param {Values} values
+ * @returns {Promise<Preview>}
+ */
+async function previewContinue(history, values) {
+  const { plan, children, handled, handled_by: ancestor, not_before_ms: due } = await call('PreviewContinue', { process_id: history.id, how: continuationOf(values) })
+  const lines = [
+    ...plan ? planLines(plan, history) : ['It keeps its ID. The plan is unavailable until all nodes are upgraded.'],
+    children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
+    handled.length > 0 && `The failure of ${firstFew(handled.map((/** @type {string} */ id) => short(id)))} is kept, because it was handled.`,
+    due > 0 && `It keeps its delay, and is ready ${within(due, now())}.`,
+  ]
+  const warnings = [
+    ...plan?.warnings ?? [],
+    !plan && ['from', 'restart'].includes(values.way) && 'Finished steps run again with new idempotency keys, so their effects may happen twice.',
+    ancestor && `${short(ancestor)} has proceeded without it and may have done the work another way.`,
+  ]
+  return { plan: lines.map((line) => line && h('p', {}, line)), warnings }
+}
+
+/**
+ * @param {ProcessRecord} record
+ * @returns {Preview}
+ */
+function previewCopy({ id, status, runs, unique, budget, budgets }) {
+  const succeeded = status.state === 'completed'
+  const sentences = [
+    'Creates a copy with the same input and a new ID. The original is unchanged.',
+    `Its signals and answers are not copied${unique && !succeeded ? ', except the signals of signal-or-submit' : ''}.`,
+    budget && 'The copy gets a new budget of the initial size.',
+    budgets?.some((/** @type {{process_id: string}} */ other) => other.process_id !== id) && 'The budgets of its ancestors do not limit the copy.',
+    runs?.not_before_ms && `The copy keeps the delay, and is ready ${within(runs.not_before_ms, now())}.`,
+    !succeeded && 'If its work is already running or has succeeded, that is shown instead.',
+  ]
+  return { plan: sentences.filter(Boolean).join(' '), warnings: ['The copy runs every step again with new idempotency keys, so their effects may happen twice.'] }
+}
+
+/** @type {(record: ProcessRecord, values: Values, key: string) => Promise<string>} */
+async function copy({ id, status }, { reason, another, once }, key) {
+  const request = { job_id: id, again: status.state === 'completed' || Boolean(another), include_once: Boolean(once), reason, request_id: key }
+  const { job } = await call('RetryJob', request).catch((error) => {
+    throw error.code === 'Unsupported' ? new Error(`This is unavailable until all nodes are upgraded. Run: holdfast job retry ${shellOperand(id)}`) : error
+  })
+  return processAddress(job.id)
+}
+
+/**
+ * A completed job has nothing to repair, and can only be copied.
+ * @param {ProcessRecord} record
+ */
+export const retry = (record) => ask({
+  title: `Retry ${short(record.id)}?`,
+  text: async () => previewCopy(record),
+  button: `Retry ${noun(record)}`,
+  fields: [onceField()],
+  act: (/** @type {Values} */ values, /** @type {string} */ key) => copy(record, values, key),
+})
+
+/**
+ * @param {ProcessRecord} record
+ * @param {History} history
+ */
+export function repair(record, history) {
+  const reruns = h('div', {})
+  const start = h('div', { hidden: true }, field('Step or scope', h('input', { name: 'from', autocomplete: 'off', spellcheck: 'false' })))
+  const another = h('div', { hidden: true }, checkbox('another', 'Start another copy, regardless of earlier retries (--again)'))
+  /** @param {{target: HTMLSelectElement}} event */
+  function showFields({ target: { value: way } }) {
+    reruns.toggleAttribute('hidden', way !== 'continue' && way !== 'end')
+    start.toggleAttribute('hidden', way !== 'from')
+    another.toggleAttribute('hidden', way !== 'copy')
+  }
+  if (record.runs?.workflow) {
+    // A long history may still be loading.
+    Promise.allSettled([history.more && history.reading]).then(() => reruns.append(handledFailures(record, history), rerunField()))
+  }
+  const offered = Object.entries(ways).filter(([way]) => way !== 'copy' || !record.runs?.failure_of)
+  ask({
+    title: `Repair ${short(record.id)}?`,
+    text: async (/** @type {Values} */ values) => values.way === 'copy' ? previewCopy(record) : previewContinue(history, values),
+    button: `Repair ${noun(record)}`,
+    choices: [
+      field('How', h('select', { name: 'way', onchange: showFields }, offered.map(([value, text]) => h('option', { value }, text)))),
+      reruns, start, another, onceField(),
+    ],
+    act: (/** @type {Values} */ values, /** @type {string} */ key) =>
+      values.way === 'copy' ? copy(record, values, key) : call('ContinueProcess', { process_id: record.id, how: continuationOf(values) }),
+  })
+}
