@@ -151,7 +151,7 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	b.repairBy("copy")
 	b.see("Creates a copy")
 	b.fill("reason", "the bug is fixed")
-	b.click("Repair job")
+	b.click("Retry job")
 	b.focused("h1", "loan-crashed-retry-1")
 	b.open("")
 	b.see("Nothing needs attention.")
@@ -176,7 +176,7 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	b.open("process?id=loan-crashed-retry-1")
 	b.repairBy("copy")
 	b.fill("reason", "try once more")
-	b.click("Repair job")
+	b.click("Retry job")
 	b.await("the original is shown", `location.href.endsWith('id=loan-crashed')`)
 	s.fail(t, "loan-crashed", "refused", "the clerk said no")
 }

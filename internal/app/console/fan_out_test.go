@@ -42,7 +42,11 @@ func testMapItems(t *testing.T, s *site, b *browser) {
 	b.clickRow("2, item, failed")
 	b.click("resize")
 	b.selected("resize, step, failed")
-	b.clickRow("photos, map")
+	b.clickRow("1, item, running")
+	b.clickRow("photos, map, running")
+	b.click("Fold all")
+	b.click("Unfold all")
+	b.hear("treeitem", "wait, timer")
 	b.picture()
 }
 

@@ -33,7 +33,7 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 		b.open("process?id=" + name + "-old")
 		b.repairBy("copy")
 		b.fill("reason", "once more")
-		b.click("Repair job")
+		b.click("Retry job")
 		b.await("another job is shown", `!document.querySelector('h1').textContent.endsWith('-old')`)
 		b.openDetails()
 		b.see(map[string]string{"unique": "Merged submissions", "debounced": "Caused by\ndebounced-old"}[name])

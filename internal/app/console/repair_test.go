@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -21,6 +22,7 @@ func TestRepairDialog(t *testing.T) {
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
 	t.Run("3 of 200 items", func(t *testing.T) { testRepairOfAMap(t, s, b.in(t)) })
 	t.Run("handled failures", func(t *testing.T) { testRerun(t, s, b.in(t)) })
+	t.Run("a question and an early step", func(t *testing.T) { testRepairFromAQuestion(t, s, b.in(t)) })
 	b.fine()
 }
 
@@ -59,8 +61,6 @@ func testRepairOfAMap(t *testing.T, s *site, b *browser) {
 	})
 	s.submit(t, "import", "import-1")
 	s.awaitFinished(t, "import-1")
-	failed, err := s.GetProcess(t.Context(), "import-1")
-	check(t, err)
 
 	b.open("process?id=import-1")
 	b.see("197 done, 3 failed")
@@ -79,10 +79,12 @@ func testRepairOfAMap(t *testing.T, s *site, b *browser) {
 		defer b.size(1280, 900)
 		b.fill("way", "restart")
 		b.see("Discards 3 failures and 198 results", "and 196 more", "Warning: Finished steps")
-		b.await("the dialog fits, with its button in view", `(() => {
-			const dialog = document.querySelector('dialog'), button = dialog.querySelector('.strong'), { right, bottom } = button.getBoundingClientRect()
-			return dialog.scrollWidth <= dialog.clientWidth && document.elementFromPoint(right - 8, bottom - 8) === button
-		})()`)
+		b.await("the dialog has no horizontal scroll bar", `document.querySelector('dialog').scrollWidth <= document.querySelector('dialog').clientWidth`)
+		b.offers("dialog button", "Read the warning first,Not now,Restart job")
+		b.await("its buttons are in view", `[...document.querySelectorAll('dialog button')].every((button) => {
+			const { right, bottom } = button.getBoundingClientRect()
+			return document.elementFromPoint(right - 8, bottom - 8) === button
+		})`)
 		b.picture()
 	})
 
@@ -91,7 +93,7 @@ func testRepairOfAMap(t *testing.T, s *site, b *browser) {
 	b.see("Discards 3 failures, keeps 198 results.", "It keeps its ID and its idempotency keys.")
 	b.offers("dialog .warnings p, dialog legend", "")
 	b.fill("reason", "the parser is fixed")
-	b.click("Repair job")
+	b.click("Continue job")
 	b.see("Repaired")
 	s.awaitFinished(t, "import-1")
 	b.open("process?id=import-1")
@@ -100,9 +102,22 @@ func testRepairOfAMap(t *testing.T, s *site, b *browser) {
 	if got := reads.Load(); got != 3 {
 		t.Errorf("the repair read %d documents, want 3", got)
 	}
-	b.await("the header's times begin before the failure", fmt.Sprintf(`window.loading ??= import('./process.js')
-		.then((page) => page.load(new URLSearchParams(location.search))).then((data) => { window.earliest = data.earliest }), window.earliest < %d`, failed.EndedAtMs))
 	t.Run("repaired", func(t *testing.T) { b.in(t).picture() })
+}
+
+func testRepairFromAQuestion(t *testing.T, s *site, b *browser) {
+	s.submit(t, "loan", "loan")
+	record(t, s, "loan",
+		journal.Entry{Kind: journal.KindResult, Path: "score", TookMs: 48 * 3_600_000},
+		journal.Entry{Kind: journal.KindQuestion, Path: "approve", N: 1, Value: registry.JSON("7"), Prompt: &journal.Prompt{Approvers: []string{"token/finance"}}})
+	s.fail(t, "loan", "unanswered", "")
+	b.open("process?id=loan")
+	b.repairBy("from")
+	b.fill("from", "approve")
+	b.see("Asks again: approve (approvers: token/finance).")
+	b.fill("reason", "ask again")
+	b.click("Continue job")
+	b.see("Repaired", "Duration\n2 days\nAttempts since repair")
 }
 
 func testRerun(t *testing.T, s *site, b *browser) {
@@ -140,12 +155,15 @@ func testRerun(t *testing.T, s *site, b *browser) {
 	b.click("Repair")
 	b.see("Discards nothing, keeps 1 result and 3 failures.")
 	b.await("a name that is also a pattern cannot be ticked", `document.querySelector('dialog [value="pay *"]').disabled`)
-	b.click("pay <b>a/n%n")
+	const boxTop = `document.querySelector('dialog fieldset').getBoundingClientRect().top`
+	top := evaluate[float64](b, boxTop)
+	b.click("pay <b>a/n%n declined: the bank is closed")
 	b.see("Discards 1 failure, keeps 1 result and 2 failures.", "Warning: Calls followed")
+	b.await("the checkboxes have not moved", fmt.Sprint(boxTop, " === ", top))
 	b.picture()
 	b.accessible()
 	b.fill("reason", "the bank is open")
-	b.click("Repair job")
+	b.click("Continue job")
 	b.see("still unpaid: [ben *]")
 }
 
@@ -165,7 +183,7 @@ func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
 	b.open("process?id=renewal-2")
 	b.repairBy("copy")
 	b.fill("reason", "it is needed")
-	b.click("Repair job")
+	b.click("Retry job")
 	b.see("Caused by\nrenewal-2", "Starting in 30 days")
 }
 

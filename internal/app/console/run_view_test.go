@@ -254,7 +254,7 @@ func testLongNumbers(t *testing.T, s *site, b *browser) {
 	s.fail(t, "ledger-1", "closed", "")
 	b.repairBy("copy")
 	b.fill("reason", "it is open")
-	b.click("Repair job")
+	b.click("Retry job")
 	b.focused("h1", "ledger-1-retry-1")
 	again, err := s.GetProcess(t.Context(), "ledger-1-retry-1")
 	check(t, err)

@@ -79,7 +79,7 @@ func TestUsageAndBudgets(t *testing.T) {
 	b.see("Spent 0 of 8 tokens")
 	b.repairBy("copy")
 	b.fill("reason", "once more")
-	b.click("Repair job")
+	b.click("Retry job")
 	b.see("Caused by\nsmall", "Spent 0 of 7 tokens")
 	b.fine()
 }

@@ -71,7 +71,7 @@ func TestRunView_Workflow(t *testing.T) {
 	b.click("Repair")
 	b.see("keeps 1 result", "Stays failed: hotel.")
 	b.fill("reason", "canceled by mistake")
-	b.click("Repair job")
+	b.click("Continue job")
 	b.outlined("trip-1 .flight .sleep .timeout .car/deadline .hotel .continue")
 	b.fine()
 }

@@ -15,29 +15,38 @@ const typingPauseMs = 250
 // answer is there. act gets the fields and a key, which stays the same when somebody tries
 // again, so that nothing happens twice. If act returns an address, that page is opened.
 // choices are the fields that text depends on: it gets their values, and is called again when
-// they change. It may return { plan, warnings }, which go above and below them.
+// they change. It may return { plan, warnings, button }. The first two go above and below them.
+/**
+ * @typedef {Record<string, string>} Values
+ * @param {{title: string, text: string | ((values: Values) => Promise<unknown>), button: string, keep?: string,
+ *   choices?: unknown[], fields?: unknown[], reason?: boolean, act: (values: Values, key: string) => unknown}} options
+ */
 export function ask({ title, text, button, keep = 'Not now', choices = [], fields = [], reason = true, act }) {
   const key = random(8)
   const problem = h('p', { class: 'problem', role: 'alert' })
   const leave = h('button', { type: 'button', onclick: () => dialog.close() }, keep)
   const send = h('button', { class: 'strong' }, button)
-  const told = h('div', { id: 'told', 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
+  const told = h('div', { id: 'told', tabindex: choices.length > 0 && 0, 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
   const warned = h('div', { class: 'warnings', 'aria-live': 'polite' })
+  // In a small window the buttons stay in view, and the warnings may not.
+  const reminder = h('button', { type: 'button', class: 'quiet reminder', hidden: true, onclick: () => warned.scrollIntoView() }, 'Read the warning first')
   const chosen = h('div', { class: 'choices', oninput: () => schedulePreview(typingPauseMs) }, choices)
   const values = () => Object.fromEntries(new FormData(send.form))
   let timer
+  let previews = Promise.resolve() // one at a time
   function schedulePreview(delayMs) {
     send.disabled = true
     clearTimeout(timer)
-    timer = setTimeout(preview, delayMs)
+    timer = setTimeout(() => { previews = previews.then(preview.bind(null, timer)) }, delayMs)
   }
-  async function preview() {
-    const asked = timer
-    const answer = await text(values()).catch((error) => ({ error }))
+  async function preview(asked) {
+    const answer = asked === timer && await text(values()).catch((error) => ({ error }))
     if (asked !== timer) return // the choices have changed since
-    update(told, answer.error ? h('p', { class: 'problem' }, answer.error.message) : answer.plan ?? answer)
+    update(told, answer.error ? h('p', { class: 'problem', role: 'alert' }, answer.error.message) : answer.plan ?? answer)
     update(warned, answer.warnings?.map((warning) => warning && h('p', {}, h('b', {}, 'Warning: '), warning)))
     update(problem)
+    update(send, answer.button ?? button)
+    reminder.hidden = !warned.hasChildNodes()
     send.disabled = Boolean(answer.error)
   }
   if (typeof text !== 'string') schedulePreview(0)
@@ -65,7 +74,7 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
     h('h2', { id: 'asked' }, title), told, chosen, warned, fields,
     reason && field('Reason', h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })),
     problem,
-    h('div', { class: 'buttons' }, leave, send)))
+    h('div', { class: 'buttons' }, reminder, leave, send)))
   // The Enter that opened the dialog must not confirm it too, if it is held down.
   const first = dialog.querySelector('input:not([type=checkbox]), select, textarea') ?? leave
   first.focus()

@@ -128,12 +128,9 @@ export class History {
     if (row.bars.length === 0) row.bars.push({ kind: state === 'completed' || event.line?.kind === 'released' ? 'mark' : 'failed', from: at, to: at })
   }
 
-  /**
-   * Returns the display paths of the recorded failures.
-   * @param {Set<number>} [except] The sequences of those to leave out.
-   */
-  failureNames(except) {
-    return this.events.flatMap(({ path, sequence }) => path && !except?.has(sequence) ? [path.replace(/%2F|%25/g, decodeURIComponent)] : [])
+  /** Returns the failed and the given-up calls, each named by its display path. */
+  recordedFailures() {
+    return this.events.flatMap(({ path, sequence, line }) => path ? [{ name: path.replace(/%2F|%25/g, decodeURIComponent), sequence, line }] : [])
   }
 
   /**

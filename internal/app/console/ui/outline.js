@@ -125,11 +125,11 @@ const isMap = ({ row, inner }) => !row.type && inner.length > 0 && inner.every((
  */
 function unsuccessfulCalls(scope) {
   const rows = [...scope.inner.values()]
-  // A plain job records no outcome for the children that have succeeded in a group.
+  // The members of a group may have no outcomes of their own.
   const joined = rows.some((row) => row.type === 'group')
   return rows.flatMap((row) => {
     if (!row.type) return unsuccessfulCalls(row)
-    const succeeded = row.state === 'completed' || joined && row.type === 'child' && row.state === 'waiting'
+    const succeeded = row.state === 'completed' || joined && row.state === 'waiting'
     return succeeded || row.type === 'note' ? [] : [row]
   })
 }
@@ -147,11 +147,12 @@ function summarizeMap(map, jobCompleted) {
     const calls = unsuccessfulCalls(item.row)
     item.type = 'item'
     item.cause = calls.findLast((row) => row.state === 'failed')
-    if (item.cause) item.state = 'failed'
-    else if (calls.some((row) => row.state === 'interrupted')) item.state = 'interrupted'
-    else if (calls.length > 0 && !jobCompleted) item.state = 'unfinished'
-    else item.state = 'completed'
-    map.counts[item.state === 'completed' ? 'done' : item.state]++
+    let state = 'done'
+    if (item.cause) state = 'failed'
+    else if (calls.some((row) => row.state === 'interrupted')) state = 'interrupted'
+    else if (calls.length > 0 && !jobCompleted) state = 'unfinished'
+    map.counts[state]++
+    item.state ||= state === 'done' ? 'completed' : state // one that is running stays so
   }
 }
 

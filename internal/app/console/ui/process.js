@@ -63,7 +63,7 @@ export async function load(params) {
   }
 }
 
-const lastRepair = (record) => record.past_lives?.findLast((life) => !life.as_new)
+const lastRepair = (record) => record.past_lives?.at(-1).as_new ? undefined : record.past_lives?.at(-1)
 
 // earliestTime is the first that is still known of a repaired job, whose record has only the times of its
 // current generation. The repair may have discarded the first event, so the previous generation is read too.

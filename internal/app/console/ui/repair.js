@@ -5,13 +5,13 @@ import { call, now } from './api.js'
 import { ask } from './ask.js'
 import { field, h } from './dom.js'
 import { processAddress } from './links.js'
-import { fromField, shellOperand, short } from './text.js'
-import { count, firstFew, noun, number, within } from './words.js'
+import { fromField, shellOperand, short, spaced } from './text.js'
+import { count, failure, firstFew, noun, number, within } from './words.js'
 
 /**
  * @typedef {import('./history.js').History} History
  * @typedef {import('./history.js').ProcessRecord} ProcessRecord
- * @typedef {Record<string, string>} Values Those of the dialog's fields.
+ * @typedef {import('./ask.js').Values} Values
  * @typedef {{plan: unknown, warnings: unknown[]}} Preview
  */
 
@@ -64,13 +64,16 @@ const callName = (path, { titles }) => titles.has(path) ? `${short(titles.get(pa
  * @param {History} history
  */
 function handledFailures(record, history) {
-  const names = history.failureNames(new Set(record.status.await_output?.raw?.workflow?.discard))
-  if (names.length === 0) return ''
-  const boxes = names.slice(0, maxRerunNames).map((name, i) => {
+  const verdict = new Set(record.status.await_output?.raw?.workflow?.discard)
+  const handled = history.recordedFailures().filter(({ sequence }) => !verdict.has(sequence))
+  if (handled.length === 0) return ''
+  const boxes = handled.slice(0, maxRerunNames).map(({ name, line }, i) => {
     const disabled = name.includes('*') // it cannot be escaped, and a tick must select one call
-    return checkbox(`failure-${i}`, [callName(name, history), disabled && h('small', {}, ' Its * can match other calls too. Type it below, and check the plan.')], { value: name, disabled })
+    const outcome = line.kind === 'interrupted' ? h('em', {}, 'given up: it may have taken effect, or been replaced') : short(failure(line.error ?? {}), 96)
+    const note = h('small', {}, outcome, disabled && '. Its * can match other calls too: type the name below, and check the plan.')
+    return checkbox(`failure-${i}`, [h('bdi', {}, spaced(name)), ' ', note], { value: name, disabled })
   })
-  return h('fieldset', {}, h('legend', {}, 'Handled failures to run again', names.length > boxes.length && ` (the first ${boxes.length} of ${number(names.length)})`), boxes)
+  return h('fieldset', {}, h('legend', {}, 'Handled failures to run again', handled.length > boxes.length && ` (the first ${boxes.length} of ${number(handled.length)})`), boxes)
 }
 
 /**
@@ -150,7 +153,7 @@ export const retry = (record) => ask({
   text: async () => previewCopy(record),
   button: `Retry ${noun(record)}`,
   fields: [onceField()],
-  act: (/** @type {Values} */ values, /** @type {string} */ key) => copy(record, values, key),
+  act: (values, key) => copy(record, values, key),
 })
 
 /**
@@ -174,13 +177,15 @@ export function repair(record, history) {
   const offered = Object.entries(ways).filter(([way]) => way !== 'copy' || !record.runs?.failure_of)
   ask({
     title: `Repair ${short(record.id)}?`,
-    text: async (/** @type {Values} */ values) => values.way === 'copy' ? previewCopy(record) : previewContinue(history, values),
+    async text(values) {
+      if (values.way === 'copy') return { ...previewCopy(record), button: `Retry ${noun(record)}` }
+      return { ...await previewContinue(history, values), button: `${values.way === 'restart' ? 'Restart' : 'Continue'} ${noun(record)}` }
+    },
     button: `Repair ${noun(record)}`,
     choices: [
       field('How', h('select', { name: 'way', onchange: showFields }, offered.map(([value, text]) => h('option', { value }, text)))),
       reruns, start, another, onceField(),
     ],
-    act: (/** @type {Values} */ values, /** @type {string} */ key) =>
-      values.way === 'copy' ? copy(record, values, key) : call('ContinueProcess', { process_id: record.id, how: continuationOf(values) }),
+    act: (values, key) => values.way === 'copy' ? copy(record, values, key) : call('ContinueProcess', { process_id: record.id, how: continuationOf(values) }),
   })
 }

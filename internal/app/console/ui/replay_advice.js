@@ -13,7 +13,7 @@ const wordings = [
   /^the replay found (?<made>.+), and (?<recorded>.+) is missing: /,
   /^the replay (?<made>.+), but did not (?<recorded>.+) as recorded/,
   /^the replay (?<made>called .+) instead of (?<recorded>the recorded .+): if an agent/,
-  /^(?:the handler|step ".+") did not (?<recorded>.+) as it had before, but (?<made>.+?)(?:; the replay may need a longer attempt timeout)?$/,
+  /^(?:the handler|step ".+") did not (?<recorded>.+) as it had before, but (?<made>.+?)(?:; the replay may need a longer attempt timeout)?(?:\. If the finished step|$)/,
 ]
 
 /**
@@ -51,10 +51,10 @@ export function replayAdvice(record, history) {
   }
   const retrying = failing(record).attempt && !record.runs.cancellation && !['replay_diverged', 'not_deterministic'].includes(code)
   if (retrying && record.runs.workflow && history.failures.size > 0) {
-    const names = history.failureNames()
+    const names = history.recordedFailures().map(({ name }) => name)
     return advice('Retries do not run recorded failures again',
       h('p', {}, `Recorded failures: ${short(firstFew(names), 300)}.`),
-      h('p', {}, 'To run one again, run ', command('cancel --force'), ', and then tick it under Repair, or run ', command('continue --rerun NAME')))
+      h('p', {}, 'To run one again that no other call has replaced, use ', command('cancel --force'), ', and then tick it under Repair, or run ', command('continue --rerun NAME')))
   }
   if (code !== 'replay_diverged' || record.runs?.lenient) return false
   const remedies = output

@@ -56,7 +56,8 @@ export class Waterfall {
   current
   reading = new Reading(() => this.redrawPanel())
   top = 0
-  folded = false
+  /** @type {boolean | undefined} Until the reader folds or unfolds all, only maps and their items are folded. */
+  folded
   shorten = true
   zoom = false
   /** Whether a map with failed items lists only those. */
@@ -76,7 +77,7 @@ export class Waterfall {
   }
 
   /** @param {Item} item */
-  isOpen = (item) => this.opened.get(item.row.key) ?? (item.level === 1 || !item.job && !item.counts && item.type !== 'item' && !this.folded)
+  isOpen = (item) => this.opened.get(item.row.key) ?? (item.level === 1 || !item.job && !(this.folded ?? ['map', 'item'].includes(item.type)))
 
   /** @param {Item} item */
   canOpen = (item) => item.inner.length > 0 || item.level > 1 && Boolean(item.record) && (item.history.id !== item.job || item.history.more)
