@@ -165,6 +165,18 @@ func testRerun(t *testing.T, s *site, b *browser) {
 	b.fill("reason", "the bank is open")
 	b.click("Continue job")
 	b.see("still unpaid: [ben *]")
+
+	b.open("processes?status=failed&kind=payroll")
+	b.click("Continue")
+	b.fill("rerun", "pya *")
+	b.see("1 rejected (no_such_step)")
+	b.fill("rerun", "pay *\n")
+	b.see("1 of 1 continued", "Warning: The named calls")
+	b.fill("reason", "pay the rest")
+	b.click("Start")
+	b.see("Bulk operation 1")
+	b.open("process?id=may")
+	b.see("still unpaid: []")
 }
 
 func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {

@@ -5,6 +5,7 @@ import { action, ask } from './ask.js'
 import { may } from './caller.js'
 import { fact, field, h, pager } from './dom.js'
 import { processLink } from './links.js'
+import { rerunField, rerunOf } from './repair.js'
 import { ago, author, count, number, within } from './words.js'
 
 export const title = () => 'Bulk operations'
@@ -52,18 +53,23 @@ function readiness(action, { delayed, first_due_ms: first, last_due_ms: last }, 
   return `${count(delayed, 'keeps its delay', 'keep their delays')}, due ${due}. ${delayed < done ? 'The others are ready to run as soon as they are changed. ' : ''}`
 }
 
+const rerunWarning = 'The named calls run again even if they had finished, or if later calls have replaced them. Check the plan of one job first.'
+
 const begin = (spec, group) => ask({
   title: `${actions[spec.action].name} all ${group ? `jobs of “${group}”` : 'matching jobs'}?`,
-  async text() {
-    const preview = await read('PreviewBulk', { spec })
+  async text(values) {
+    const rerun = rerunOf(values)
+    const preview = await read('PreviewBulk', { spec: { ...spec, rerun } })
     const done = preview.selected - sum(preview.refused)
     const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ') + (preview.causes.length > 5 ? '; and other causes' : '')
-    return `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${readiness(spec.action, preview, done)}${causes}`
+    const plan = `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${readiness(spec.action, preview, done)}${causes}`
+    return { plan, warnings: [rerun && rerunWarning] }
   },
+  choices: spec.action === 'continue' ? [rerunField()] : [],
   fields: [field('Spread', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
   button: 'Start',
-  async act({ reason, over }) {
-    await call('StartBulk', { spec: { ...spec, reason, over_ms: Number(over) } })
+  async act({ reason, over, ...values }) {
+    await call('StartBulk', { spec: { ...spec, rerun: rerunOf(values), reason, over_ms: Number(over) } })
     return 'bulks'
   },
 })
