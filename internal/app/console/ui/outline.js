@@ -127,8 +127,12 @@ function unsuccessfulCalls(scope) {
   const rows = [...scope.inner.values()]
   // The members of a group may have no outcomes of their own.
   const joined = rows.some((row) => row.type === 'group')
+  const lastSuccess = rows.reduce((last, row) => row.state === 'completed' ? Math.max(last, row.events.at(-1)?.sequence ?? 0) : last, 0)
   return rows.flatMap((row) => {
     if (!row.type) return unsuccessfulCalls(row)
+    // The item has proceeded without such a call, as after a race or a handled timeout.
+    const first = row.events.find(({ line }) => ['timer', 'listen', 'interrupted'].includes(line.kind))
+    if (first && first.sequence < lastSuccess && row.state !== 'failed') return []
     const succeeded = row.state === 'completed' || joined && row.state === 'waiting'
     return succeeded || row.type === 'note' ? [] : [row]
   })
@@ -149,7 +153,7 @@ function summarizeMap(map, jobCompleted) {
     item.cause = calls.findLast((row) => row.state === 'failed')
     let state = 'done'
     if (item.cause) state = 'failed'
-    else if (calls.some((row) => row.state === 'interrupted')) state = 'interrupted'
+    else if (calls.some((row) => row.state === 'interrupted') && !jobCompleted) state = 'interrupted'
     else if (calls.length > 0 && !jobCompleted) state = 'unfinished'
     map.counts[state]++
     item.state ||= state === 'done' ? 'completed' : state // one that is running stays so
