@@ -80,6 +80,7 @@ stage-python-simulation() {
 	HOLDFAST_TEST_CASE_SEEDS=1 python_tests "$scratch/venv" tests/test_workflow_cases.py
 	cd sdk/python/tests
 	"$scratch/venv/bin/python" -m workflow_simulation.generated 20 150
+	"$scratch/venv/bin/python" -m workflow_simulation.generated 40 60 --rerun --stride 7
 }
 
 stage-openapi() {
