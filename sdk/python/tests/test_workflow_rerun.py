@@ -263,6 +263,19 @@ def test_a_failure_with_a_fallback_stays_on_either_side_of_the_cut(shop, name):
     assert shop.finish() == [name]
 
 
+def test_a_kept_failure_with_other_arguments_is_not_advised_to_run_again(shop):
+    async def order(run):
+        reserved = await succeeds(shop.step(run, "reserve", fails=True))
+        if not await succeeds(shop.step(run, "card", reserved, fails=True)):
+            await shop.step(run, "invoice")
+        conclude(reserved)
+
+    shop.start(order)
+    shop.rerun("reserve")
+    shop.command(commands_in(shop.stall())[0])
+    assert shop.finish() == ["reserve"]
+
+
 def test_a_call_that_was_given_up_is_reopened_only_by_its_name(shop):
     async def order(run):
         reserved = await succeeds(shop.step(run, "reserve", fails=True))

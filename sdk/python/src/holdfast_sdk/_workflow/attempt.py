@@ -193,7 +193,7 @@ class Attempt:
         stored = ((call, workflow.stored_outcome(call) or {}) for call in workflow.pending.values())
         call, outcome = min(stored, key=lambda pair: pair[1]["sequence"])
         # A mismatch must not be stored, or no rollback of the deploy could replay the job.
-        self._replay.compare_arguments(call, advice_for_kept(call))
+        self._replay.compare_arguments(call, advice_for_kept(call, outcome))
         self._replay.compare_outcome(call, outcome)
         self._check()
         self._host.news.set()

@@ -30,8 +30,10 @@ _ARGUMENTS_ADVICE = (
 _ITEMS_ADVICE = "If the items of its map have moved, deploy code that restores their order instead"
 
 
-def advice_for_kept(call: Call) -> str:
+def advice_for_kept(call: Call, entry: Message) -> str:
     """A repair or a shutdown has left an entry whose call now has other arguments."""
+    if "error" in entry:  # a fallback may have replaced the call, so it must not run again
+        return _ARGUMENTS_ADVICE
     name = shlex.quote(unquote(call.path))
     how = f"`job continue --rerun {name}`"
     if call.type == "child":
@@ -96,7 +98,7 @@ class Replay:
         workflow = self.workflow
         for call in () if workflow.replaying else workflow.unrecorded.values():
             if call.type == "child" and call.path in workflow.journal.calls and not workflow.fault:
-                self.compare_arguments(call, advice_for_kept(call))
+                self.compare_arguments(call, advice_for_kept(call, workflow.journal.calls[call.path]))
 
     def _outcome_before(self, write: Message, path: str) -> Message | None:
         """Returns None if the input has been withdrawn."""
