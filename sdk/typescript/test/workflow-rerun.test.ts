@@ -261,6 +261,18 @@ for (const step of ["reserve", "ship"]) {
   });
 }
 
+test("a kept failure with another input is not advised to run again", async () => {
+  const id = await failed(["reserve", "card"], async (run) => {
+    const reserved = await succeeds(service.step(run, "reserve"));
+    await service.step(run, "card", { input: reserved }).catch(() => service.step(run, "invoice"));
+    conclude([reserved]);
+  });
+  await rerun(id, "reserve");
+  assert.doesNotMatch(await divergence(id), /--rerun/);
+  await h.cli("release", "--lenient", id);
+  await completesWith(id, ["reserve"]);
+});
+
 test("a step that has timed out is reopened only if it is named", async () => {
   let timeoutMs = 1;
   service.stalled = ["card"];

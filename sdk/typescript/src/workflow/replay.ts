@@ -175,7 +175,8 @@ export class Replay {
     const [version = "", digest] = this.workflow.journal.get(call.path)?.digest?.split(":") ?? [];
     if (!digest || !call.digest || digest === call.digest) return;
     const problem = `${call.type} "${call.path}" was recorded with another input`;
-    let advice = kept ? keptAdvice(call) : inputAdvice;
+    // A fallback may have replaced a call that has failed, so that must not simply run again.
+    let advice = kept && !this.workflow.journal.outcome(call.path)?.error ? keptAdvice(call) : inputAdvice;
     if (call.item) advice += `. ${itemsAdvice}`;
     if (Number(version) === this.#host.registration.version) this.#diverge(problem, advice);
     else this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
