@@ -173,7 +173,7 @@ export const mutants: Record<string, Mutant> = {
   },
   "a rerun withdraws every failure": {
     problem: "a rerun repeated a step that it does not name",
-    seed: 0,
+    seed: 2,
     scenario: batchOf,
     apply: replacing(SimulatedNode, "continueJob", (_, continueJob, start, includeOnce) =>
       continueJob(Array.isArray(start) ? ["*"] : start, includeOnce),
