@@ -28,6 +28,7 @@ func (d *desk) failAtSteps(id string, causes ...journal.Path) {
 	if _, err := d.CompleteProcess(d.t.Context(), id, output, lease.Fence()); err != nil {
 		d.t.Fatal(err)
 	}
+	d.nowMs += 60_000 // past the lease
 }
 
 func TestJobGet_SummarizesMaps(t *testing.T) {

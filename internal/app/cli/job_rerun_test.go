@@ -16,16 +16,16 @@ import (
 func (d *desk) retryingWorkflow(id string, inputs ...journal.Entry) {
 	d.t.Helper()
 	d.job(id)
-	for i, input := range inputs {
-		write := journal.WorkflowFields{Write: uint64(i + 1), Inputs: []journal.Path{input.Path}}
-		d.record(id, input, journal.Entry{Kind: journal.KindTurns, FencingToken: 1, WorkflowFields: write})
-	}
 	claims, err := d.ClaimNext(d.t.Context(), registry.ClaimNextRequest{
 		Owner: registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1"}, TTLMs: 60_000, Limit: 1, Start: true,
 		Kinds: []string{"order"}, Workflows: []registry.WorkflowHandler{{Kind: "order", Language: "python", Version: 1}},
 	})
 	if err != nil {
 		d.t.Fatal(err)
+	}
+	for i, input := range inputs {
+		write := journal.WorkflowFields{Write: uint64(i + 1), Inputs: []journal.Path{input.Path}}
+		d.record(id, input, journal.Entry{Kind: journal.KindTurns, FencingToken: 1, WorkflowFields: write})
 	}
 	retry := registry.Retry{Failure: &registry.RunFailure{Code: "handler_failed"}}
 	if err := d.ReleaseForRetry(d.t.Context(), registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: claims[0].Lease.LeaseToken}, retry); err != nil {
@@ -38,7 +38,7 @@ func TestJobContinue_Rerun(t *testing.T) {
 	d.retryingWorkflow("p", result("pay0", "1"), failedStep("pay1"), failedStep("mail"), result("pay2", "1"), result("sum,report", "1"))
 	d.sees("job get p", "recorded failures pay1, mail", "job cancel --force --wait p", "job continue --rerun NAME p")
 	for _, step := range [][2]string{
-		{"job cancel --force --wait p", `cancelled`},
+		{"job cancel --force --wait p", `p is canceled`},
 		{"job continue p --dry-run", `discards 0 calls keeps 3 calls, and 2 failures: pay1, mail .* Nothing is discarded.*--rerun`},
 		{"job restart p --dry-run", `discards 5 calls \(2 failed, 3 succeeded\).* a new idempotency key`},
 		{"job continue p --rerun=", `^holdfast: .*rerun`},
