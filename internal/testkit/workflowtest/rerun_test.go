@@ -93,8 +93,7 @@ func (o *oracle) jobReruns(how registry.Continuation) {
 			o.counts["rerun "+string(entry.Kind)]++
 		}
 		if entry.Kind == journal.KindResult {
-			committed := o.deliveredRows[result{path, string(entry.Value)}]
-			o.finished[path] = !named || committed
+			o.finished[path] = !named || o.isCommit(entry)
 		}
 	}
 	kept := o.keptEvents(names)
@@ -108,7 +107,7 @@ func (o *oracle) keptEvents(names []string) []Event {
 	if !slices.Contains(names, firstPath) {
 		return nil
 	}
-	untilMs := int64(math.MaxInt64)
+	untilMs := o.overtakingCommitMs()
 	for _, entry := range o.parsed.Entries() {
 		isInput := entry == o.parsed.Outcome(entry.Path) && entry.Kind != journal.KindInterrupted
 		named := entry.Path != firstPath && slices.Contains(names, entry.Path.String())
@@ -118,6 +117,27 @@ func (o *oracle) keptEvents(names []string) []Event {
 	}
 	events := slices.Clone(o.lastEvents()[firstEvents:])
 	return slices.DeleteFunc(events, func(event Event) bool { return event.AtMs >= untilMs })
+}
+
+// overtakingCommitMs returns the time of the first result of a SQL step that was delivered before an older,
+// pending outcome. A rerun swaps the two. Spec 17.8.
+func (o *oracle) overtakingCommitMs() int64 {
+	pending := slices.Concat(o.entries[journal.KindResult], o.entries[journal.KindFailure])
+	for _, write := range o.parsed.Writes() {
+		for _, path := range write.Inputs {
+			input := o.parsed.Outcome(path)
+			pending = slices.DeleteFunc(pending, func(e *journal.Entry) bool { return e == input })
+			isOlder := func(e *journal.Entry) bool { return e.Sequence < input.Sequence }
+			if input != nil && o.isCommit(input) && slices.ContainsFunc(pending, isOlder) {
+				return int64(input.AtMs)
+			}
+		}
+	}
+	return math.MaxInt64
+}
+
+func (o *oracle) isCommit(e *journal.Entry) bool {
+	return o.deliveredRows[result{e.Path.String(), string(e.Value)}]
 }
 
 // checkKept compares all events, since their order decides every race. It also finds a failure that has not stayed.

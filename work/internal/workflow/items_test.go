@@ -26,7 +26,7 @@ func TestMap_OverStructs(t *testing.T) {
 	pay, child := step("pay", works), spawn("child", "works")
 	deploy := func(x *fixture, before, after program) (stop func()) {
 		stop = x.start(sequence(before, receive("go")))
-		x.awaitSuspension()
+		x.await("the wait for the signal", func(work.Job) bool { return len(x.entries(journal.KindListen)) > 0 })
 		stop()
 		x.takeRuns()
 		x.signal("go", "")

@@ -43,6 +43,7 @@ func (a *Attempt) acquire(runs []*Execution, next *outlook) error {
 		case status.Code != "":
 			denials = append(denials, journal.Write{Entry: jobs.Denied(&run.permit, status)})
 			run.call.run = nil
+			next.denied = true
 		default:
 			next.Permits = true
 			next.permitSoon = next.permitSoon || status.InPlaceMs > 0

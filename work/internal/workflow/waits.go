@@ -34,6 +34,9 @@ type outlook struct {
 	// inWorker keeps the job from being suspended, and news means that a step can proceed.
 	inWorker, news bool
 	permitSoon     bool
+	// denied means that the failure of a step has become pending. No wait may overtake it, because a rerun
+	// delivers outcomes in their stored order.
+	denied bool
 	// wokenByMember means that a part of a group has become ready, which leaves no entry.
 	wokenByMember bool
 	// waivable has the runs whose backoffs an operator can end.
@@ -61,7 +64,7 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 	if err := a.acquire(plan.permits, next); err != nil {
 		return err
 	}
-	if len(plan.waits) > 0 || timerDue {
+	if !next.denied && (len(plan.waits) > 0 || timerDue) {
 		if err := a.takeFirst(plan, next); err != nil && err != ErrOutdated {
 			return err
 		}
