@@ -28,7 +28,9 @@ func (d *desk) failAtSteps(id string, causes ...journal.Path) {
 	if _, err := d.CompleteProcess(d.t.Context(), id, output, lease.Fence()); err != nil {
 		d.t.Fatal(err)
 	}
-	d.nowMs += 60_000 // past the lease
+	if err := d.CompleteProcessLease(d.t.Context(), registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: lease.LeaseToken}); err != nil {
+		d.t.Fatal(err)
+	}
 }
 
 func TestJobGet_SummarizesMaps(t *testing.T) {
