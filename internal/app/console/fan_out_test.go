@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp/kb"
 
@@ -25,7 +24,9 @@ func (b *browser) toggleFailureFilter() {
 func testMapItems(t *testing.T, s *site, b *browser) {
 	s.submit(t, "album", "album")
 	record(t, s, "album",
+		journal.Entry{Kind: journal.KindTimer, Path: "photos/10/deadline", DelayMs: 3_600_000}, // it loses a race
 		journal.Entry{Kind: journal.KindResult, Path: "photos/10/resize"},
+		journal.Entry{Kind: journal.KindSpawn, Path: "photos/10/notify", Child: "notify", JobKind: "notify", Detached: true},
 		journal.Entry{Kind: journal.KindFailure, Path: "photos/2/resize", Error: &journal.Error{Message: "<b>too dark"}},
 		journal.Entry{Kind: journal.KindTimer, Path: "photos/1/wait", DelayMs: 3_600_000},
 		journal.Entry{Kind: journal.KindSpawn, Path: "photos/0/tag", Child: "tag", JobKind: "tag"},
@@ -69,10 +70,8 @@ func testLargeMap(t *testing.T, s *site, b *browser) {
 	b.see("9,997 done, 3 failed")
 	b.toggleFailureFilter()
 	b.outlined("crawl .pages ..7 ..4007 ..8007")
-	began := time.Now()
 	b.toggleFailureFilter()
 	b.see("10,002 rows")
-	t.Logf("listing all items took %v", time.Since(began))
 	b.focus("[role=tree]")
 	b.press(kb.End)
 	b.selected("9999, item, completed")

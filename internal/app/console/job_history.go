@@ -64,6 +64,8 @@ type shownEvent struct {
 	Causes []journal.Path `json:"causes,omitempty"`
 	// Source is that of the step's text in streams, if it is not the path of its row.
 	Source string `json:"source,omitempty"`
+	// Detached marks the spawn of a child that the job need not wait for.
+	Detached bool `json:"detached,omitempty"`
 }
 
 // shownValue is the value of a journal entry, or the payload of another event.
@@ -112,6 +114,7 @@ func describeEvent(event *registry.ProcessEvent, entry *journal.Entry, whole boo
 		line := entry.Describe()
 		value, line.Value = line.Value, nil
 		shown.Line, shown.Row = &line, changeOf(entry, &line)
+		shown.Detached = entry.Detached
 		shown.Partial = !whole && shorten(&line)
 		if entry.Failure() {
 			shown.Path, shown.Causes = entry.Path, entry.Causes

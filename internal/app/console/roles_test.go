@@ -28,6 +28,7 @@ func TestRoles(t *testing.T) {
 		{"buttons", testButtonsOfRoles},
 		{"approver", testApprover},
 		{"locked budget", testLockedBudget},
+		{"a repair names approvers, and keeps the duration", testRepairFromAQuestion},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			test.run(t, s, b.in(t))

@@ -9,7 +9,7 @@ import { read } from './api.js'
  * @typedef {{kind: string, from: number, to?: number, due?: number}} Bar
  * @typedef {{scopes?: string[], key?: string, question?: string, name: string, type: string, state?: string, bars?: Bar[], child?: string}} Change
  * @typedef {{sequence: number, at_ms: number, event_type: string, terminal?: boolean, wake?: string, value?: Value, line?: any, row?: Change,
- *   partial?: boolean, path?: string, causes?: string[], source?: string}} Event
+ *   partial?: boolean, path?: string, causes?: string[], source?: string, detached?: boolean}} Event
  * @typedef {any} ProcessRecord As in spec 3.13.
  *
  * @typedef {object} Row

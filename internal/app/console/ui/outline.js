@@ -118,30 +118,31 @@ export function outline(run, now) {
  */
 const isMap = ({ row, inner }) => !row.type && inner.length > 0 && inner.every((item) => !item.row.type && /^\d+$/.test(item.row.name))
 
+/** @type {(scope: Row) => Row[]} */
+const callsIn = (scope) => [...scope.inner.values()].flatMap((row) => row.type ? [row] : callsIn(row))
+
 /**
- * Lists the calls in a scope that have not succeeded, according to the job's own journal.
+ * Lists the calls that have failed in an item, or that it has not got past. `holdfast job get` counts alike.
  * @param {Row} scope
- * @returns {Row[]}
  */
 function unsuccessfulCalls(scope) {
-  const rows = [...scope.inner.values()]
+  const calls = callsIn(scope).filter((row) => row.type !== 'note')
   // The members of a group may have no outcomes of their own.
-  const joined = rows.some((row) => row.type === 'group')
-  const lastSuccess = rows.reduce((last, row) => row.state === 'completed' ? Math.max(last, row.events.at(-1)?.sequence ?? 0) : last, 0)
-  return rows.flatMap((row) => {
-    if (!row.type) return unsuccessfulCalls(row)
-    // The item has proceeded without such a call, as after a race or a handled timeout.
-    const first = row.events.find(({ line }) => ['timer', 'listen', 'interrupted'].includes(line.kind))
-    if (first && first.sequence < lastSuccess && row.state !== 'failed') return []
-    const succeeded = row.state === 'completed' || joined && row.state === 'waiting'
-    return succeeded || row.type === 'note' ? [] : [row]
+  const joined = calls.some((row) => row.type === 'group')
+  const lastSuccess = calls.reduce((last, row) => row.state === 'completed' ? Math.max(last, row.events.at(-1)?.sequence ?? 0) : last, 0)
+  return calls.filter(({ type, state, events }) => {
+    if (state === 'failed') return true
+    if (state === 'completed' || joined && state === 'waiting') return false
+    // A success after such a call has won a race against it, or has replaced it.
+    if (type === 'timer' || type === 'signal wait' || state === 'interrupted') return events[0].sequence > lastSuccess
+    return !events[0].detached
   })
 }
 
 /**
  * Orders the items of a map by index, gives each a state, and counts them.
  * @param {Item} map
- * @param {boolean} jobCompleted Calls that such a job has left open, like a detached child, count as done.
+ * @param {boolean} jobCompleted Calls that such a job has left open count as done.
  */
 function summarizeMap(map, jobCompleted) {
   map.type = 'map'
@@ -151,12 +152,12 @@ function summarizeMap(map, jobCompleted) {
     const calls = unsuccessfulCalls(item.row)
     item.type = 'item'
     item.cause = calls.findLast((row) => row.state === 'failed')
-    let state = 'done'
+    let state = 'unfinished'
     if (item.cause) state = 'failed'
+    else if (jobCompleted || calls.length === 0) state = 'done'
     else if (calls.some((row) => row.state === 'interrupted') && !jobCompleted) state = 'interrupted'
-    else if (calls.length > 0 && !jobCompleted) state = 'unfinished'
     map.counts[state]++
-    item.state ||= state === 'done' ? 'completed' : state // one that is running stays so
+    item.state = state === 'done' ? 'completed' : item.state || state // one that is running stays so
   }
 }
 

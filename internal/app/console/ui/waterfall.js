@@ -288,7 +288,7 @@ export class Waterfall {
     h('span', { class: 'name', 'aria-hidden': 'true', style: { '--level': String(level - 1) } },
       h('span', { class: 'fold', onclick: canOpen && ((/** @type {Event} */ event) => { event.stopPropagation(); this.toggle(item) }) }, canOpen && h('svg', { viewBox: '0 0 16 16' }, h('path', { d: 'M6 4l4 4-4 4' }))),
       h('svg', { class: 'mark', viewBox: '0 0 16 16' }, h('path', { d: icons[type === 'scope' || type === 'map' ? 'scope' : state] ?? 'M3.5 8h9' })),
-      h('b', {}, name), h('small', { class: (hasError(item) || item.errorInside && !this.isOpen(item)) && 'alarm' }, note),
+      h('b', { class: type === 'item' && 'index' }, name), h('small', { class: (hasError(item) || item.errorInside && !this.isOpen(item)) && 'alarm' }, note),
       item.counts && meter(item.counts)),
     h('span', { class: 'took', 'aria-hidden': 'true' }, took),
     h('div', { class: 'track' }, item.spans.map(({ kind, from, to }, i) => h('i', {
