@@ -238,7 +238,8 @@ def test_a_map_whose_items_have_moved_stalls_until_their_order_is_restored(app, 
     async def payroll(run):
         mail = partial(getattr(run, call), "mail", send if call == "step" else child)
         paid = await shop.payroll(run)
-        await run.map("mails", [person for person in order if paid[person]], mail, limit=5)
+        limit = 1 if shop.down else 5  # so the oldest outcome is that of the item that stays
+        await run.map("mails", [person for person in order if paid[person]], mail, limit=limit)
         conclude(*paid)
 
     shop.start(payroll)

@@ -97,8 +97,9 @@ class Replay:
         """The next write would spawn their new siblings, which may have taken over their inputs."""
         workflow = self.workflow
         for call in () if workflow.replaying else workflow.unrecorded.values():
-            if call.type == "child" and call.path in workflow.journal.calls and not workflow.fault:
-                self.compare_arguments(call, advice_for_kept(call, workflow.journal.calls[call.path]))
+            entry = workflow.journal.calls.get(call.path)
+            if call.type == "child" and entry and not workflow.fault:
+                self.compare_arguments(call, advice_for_kept(call, entry))
 
     def _outcome_before(self, write: Message, path: str) -> Message | None:
         """Returns None if the input has been withdrawn."""
