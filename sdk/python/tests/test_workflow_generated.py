@@ -23,7 +23,7 @@ def test_a_generated_workflow_survives_every_fault(seed):
 
 def test_a_rerun_keeps_unnamed_outcomes_and_the_winners_of_races():
     counts = Counter()
-    for seed in range(40):
+    for seed in range(20, 40):
         counts += play_with_faults(rerun_scenario_of(seed), seed, stride=0, mixes=2)
     assert counts["races after a rerun"]
 

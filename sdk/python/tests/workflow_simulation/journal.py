@@ -176,11 +176,14 @@ class Continuation:
         self.discarded = named | escaped
         stay = {e.path for e in set(outcomes) - self.discarded - given_up if not e.unnamed}
         self._cut(first, lambda entry: _is_reusable(entry) or entry.path in stay)
-        for entry in self.discarded - named - escaped:
-            if entry in given_up:
+        last_rerun = 0
+        for entry in sorted(self.discarded, key=lambda entry: entry.sequence):
+            if entry in named or entry in escaped:
+                last_rerun = entry.sequence
+            elif entry in given_up:
                 start = journal.starts.get(entry.path)
                 is_wait = start and start.kind in ("timer", "listen")
-                if not (is_wait and self._lost_to_call(entry)):
+                if not (is_wait and self._lost_to_call(entry) and start.sequence > last_rerun):
                     self.reopened.add(entry.path)
             elif entry.within("work.timeout") and all(e.turn != turns[entry] for e in given_up):
                 self.reopened.add(entry.path)

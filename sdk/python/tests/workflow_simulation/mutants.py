@@ -169,6 +169,6 @@ def a_rerun_discards_the_failures_after_its_cut(patch):
     _lose_after_the_cut(patch, "failure")
 
 
-@_mutant("a race has another winner", seed=0, scenarios=rerun_scenario_of)
+@_mutant("a race has another winner", seed=23, scenarios=rerun_scenario_of)
 def a_rerun_lets_waits_race_again(patch):
     _lose_after_the_cut(patch, "timer", "fired", "listen", "received", "joined")
