@@ -36,7 +36,7 @@ func appendIdentity(text []byte, path string, v reflect.Value, pointers int) []b
 			}
 		}
 	case kind == reflect.String && !v.IsZero():
-		return fmt.Appendf(text, "%s=%q", path, v.String())
+		return fmt.Appendf(text, "%s=%d:%s", path, v.Len(), v.String()) // quoting a document would be slow
 	case v.CanInt(), v.CanUint(), v.CanFloat(), kind == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8:
 		if !v.IsZero() {
 			return fmt.Appendf(text, "%s=%b", path, v) // this verb calls no String method

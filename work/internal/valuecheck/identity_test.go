@@ -27,11 +27,11 @@ func TestIdentity(t *testing.T) {
 		value any
 		want  string
 	}{
-		"struct":      {person{Name: "ann", number: 2}, `.Name="ann".number=10`},
-		"pointer":     {&person{number: 2, Alias: new("a")}, `.Alias="a"`},
-		"embedded":    {&struct{ person }{person{Name: "ann"}}, `.person.Name="ann"`},
+		"struct":      {person{Name: "ann", number: 2}, `.Name=3:ann.number=10`},
+		"pointer":     {&person{number: 2, Alias: new("a")}, `.Alias=1:a`},
+		"embedded":    {&struct{ person }{person{Name: "ann"}}, `.person.Name=3:ann`},
 		"numbers":     {person{Month: time.March, Share: 1, UUID: [2]byte{1, 2}}, ".Month=11.Share=4503599627370496p-52.UUID=[1 10]"},
-		"cycle":       {cycle, `.Name="ann".Next.Name="ann"`},
+		"cycle":       {cycle, `.Name=3:ann.Next.Name=3:ann`},
 		"map":         {person{Cache: map[string]int{"a": 1}}, ""},
 		"lock":        {&client{Requests: 1}, ""},
 		"string":      {"ann", ""},
