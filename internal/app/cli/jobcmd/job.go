@@ -60,7 +60,7 @@ func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 usage and budgets, and its output once it has finished. Of a large input or result it shows only
 the size, the hash and the command that prints it.
 
-For a workflow or a job with an error, it also reads the journal, except with --output json. It
+For a workflow or a {job} with an error, it also reads the journal, except with --output json. It
 counts the items of each map by the calls that they have recorded, and ends with the error's traceback.
 
 ` + statusHelp,
