@@ -120,13 +120,8 @@ func (r *Registry) NeededSteps(ctx context.Context, name string, steps []registr
 	outcomes := make(map[string]*registry.ProcessEvent)
 	err = r.log.Read(ctx, func(v fsm.View) {
 		for _, step := range steps {
-			job := v.Process(step.JobID)
-			if !mayBeRead(job, step) {
-				continue
-			}
-			keys = append(keys, step.Key)
-			// A rerun can discard the result of a workflow's step, and then only the row prevents a second commit.
-			if job.Runs.Workflow == "" {
+			if mayBeRead(v, step) {
+				keys = append(keys, step.Key)
 				outcomes[step.Key] = v.Event(step.JobID, journal.ResultKey(journal.WithoutKeySuffix(step.Path)))
 			}
 		}
@@ -135,7 +130,8 @@ func (r *Registry) NeededSteps(ctx context.Context, name string, steps []registr
 }
 
 // mayBeRead reports whether a step's job may run again, and would use the same key for it.
-func mayBeRead(job *registry.ProcessRecord, step registry.StoredStep) bool {
+func mayBeRead(v fsm.View, step registry.StoredStep) bool {
+	job := v.Process(step.JobID)
 	if job == nil || job.Status.State == registry.StateCompleted {
 		return false
 	}

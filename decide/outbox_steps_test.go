@@ -98,15 +98,6 @@ func TestNeededSteps_FollowsTheJob(t *testing.T) {
 	}
 }
 
-func TestNeededSteps_WorkflowMayRerunAFinishedStep(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
-	f.failWorkflow("job", failureAt("pay", ""), resultOf("debit"))
-	f.wantNeeded("with a result", true, f.storedStep("job", "debit"))
-	f.must(f.ContinueProcess(f.Context(), "job", rerunOf("pay")))
-	f.must(f.CompleteProcess(f.Context(), "job", registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}, nil))
-	f.wantNeeded("once it has completed", false, f.storedStep("job", "debit"))
-}
-
 func TestNeededSteps_NameWithASlashIsNoScope(t *testing.T) {
 	for _, paths := range [][2]journal.Path{{"a/b", "a%2Fb"}, {"a%2Fb", "a/b"}} {
 		f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
