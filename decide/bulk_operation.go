@@ -74,8 +74,12 @@ func (r *Registry) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (pre
 	if err := rules.ValidateBulk(spec); err != nil {
 		return preview, err
 	}
-	row := fsm.Bulk{Spec: spec}
-	err = r.log.Read(ctx, func(v fsm.View) { row.Revision, row.BeganAtMs = v.Position().Revision, v.Position().ClockMs })
+	var at fsm.Position
+	err = r.log.Read(ctx, func(v fsm.View) { at = v.Position() })
+	if err == nil && spec.Rerun != nil && at.Format < rules.BulkRerunFormat {
+		return preview, tooOld(registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "rerun"}, "rerun needs storage format %d", rules.BulkRerunFormat))
+	}
+	row := fsm.Bulk{Spec: spec, Revision: at.Revision, BeganAtMs: at.ClockMs}
 	plan := r.newBulkPlan(ctx, r.readOn(ctx, &err), &row)
 	row.BeganAtMs = max(row.BeganAtMs, plan.nowMs) // StartBulk would advance the clock
 	causes, reasons, goOn := make(map[string]uint64), make(map[string]string), uint64(0)

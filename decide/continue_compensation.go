@@ -49,11 +49,11 @@ func (p *plan) checkResumed(life *fsm.Life, j *journal.Plan, how registry.Contin
 		// The next generation is not canceled, so it need not reach its cleanup either.
 		case spawned.Late || cleanup && life.Runs.Cancellation != nil:
 			if versioned || spawned.Late && cleanup {
-				refusal := unaskedChildRefusal(child.ID)
+				remedy := "continue it by its ID, and then repeat this call"
 				if how.Rerun != nil && !spawned.Unread && !cleanup {
-					refusal.advice += ", or add --rerun " + rules.ShellWord(spawned.Name)
+					remedy = "add --rerun " + rules.ShellWord(spawned.Name)
 				}
-				return "", refusal
+				return "", unaskedChildRefusal(child.ID, remedy)
 			}
 			warning = cmp.Or(warning, fmt.Sprintf("a continue has resumed the child `%s`, which was spawned after a failure or cancellation: cancel it if it is a compensation or fallback", child.ID))
 		}
@@ -81,10 +81,10 @@ func undoneChildRefusal(childID, later string) *lifeRefusal {
 	return &lifeRefusal{reason: refusedUnsafe, advice: advice}
 }
 
-func unaskedChildRefusal(childID string) *lifeRefusal {
+func unaskedChildRefusal(childID, remedy string) *lifeRefusal {
 	advice := fmt.Sprintf("would resume its child `%s`, which was spawned after a failure or cancellation and may be a compensation or fallback that is no longer needed. "+
+		"If the child has to run in any case, %s. "+
 		"To discard it, use --from with the step or child that failed first, or with the first that was undone; the error of a plain continue names it. "+
-		"That also repeats later calls that have completed. "+
-		"If the child has to run in any case, continue it by its ID, and then repeat this call", childID)
+		"That also repeats later calls that have completed, with new idempotency keys", childID, remedy)
 	return &lifeRefusal{reason: refusedUnsafe, advice: advice}
 }

@@ -149,6 +149,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 			return &lifeRefusal{reason: refusedOnce, other: step.String()}
 		}
 	}
+	if refusal := p.checkRerunAge(j); refusal != nil {
+		return refusal
+	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
 		return refusal
 	}
@@ -342,8 +345,6 @@ func (p *plan) check(life *fsm.Life) *lifeRefusal {
 		return &lifeRefusal{reason: fsm.RefusedPruned}
 	case p.caller != nil && !p.caller.MayUse(life.Identity.Kind):
 		return &lifeRefusal{reason: refusedDenied}
-	case !life.Status.State.Terminal() && p.how.Rerun != nil && life.Runs.Workflow != "":
-		return &lifeRefusal{reason: refusedRunning, advice: "has not finished. If it is stalled or retrying, first end it with cancel --force, which runs no cleanup"}
 	case !life.Status.State.Terminal():
 		return &lifeRefusal{reason: refusedRunning}
 	case life.Status.State == registry.StateCompleted:
@@ -421,7 +422,7 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 	why := map[string]string{
 		fsm.RefusedPruned: "was pruned, along with its step results. Use restart to submit it again, or --from with its name if it was spawned",
 		refusedDenied:     "is of a kind that the caller's token does not allow",
-		refusedRunning:    "has not finished. If it is waiting, use release to run it now",
+		refusedRunning:    "has not finished. If it is waiting, use release to run it now. If it is stalled or keeps retrying, first end it with cancel --force, which runs no cleanup",
 		refusedCompleted:  "has completed. To repeat the work, submit it under a new ID",
 		refusedExternal:   "is externally owned, so no worker would run it",
 		refusedOnce:       "must start at most once. If a second start is safe, use --include-once",
@@ -496,16 +497,15 @@ func obstacleText(u *journal.Unsafe) string {
 	if u.Obstacle == "" {
 		problem = fmt.Sprintf("has more than %d failures and interruptions to withdraw", journal.MaxWithdrawn)
 	}
-	text := problem + ". If the workflow has undone its work, as with a refund, use restart. Otherwise use --from " + journal.FromEnd
-	if u.Failure == "" {
-		text += " to keep every result and handled failure, or --from with a call" + repeatsFrom
-	} else {
-		text += fmt.Sprintf(" to try again at %q and keep every result, or --from %s", u.Failure, rules.ShellWord(u.Failure)) + repeatsFrom
-	}
+	text := problem + ". If the workflow has undone its work, as with a refund, use restart"
 	if len(u.Handled) > 0 {
 		text += ". If no other call has replaced a handled failure, --rerun with its name runs it again and keeps every result: " + rules.QuoteNames(u.Handled)
 	}
-	return text
+	text += ". Otherwise use --from " + journal.FromEnd
+	if u.Failure == "" {
+		return text + " to keep every result and handled failure, or --from with a call" + repeatsFrom
+	}
+	return text + fmt.Sprintf(" to try again at %q and keep every result, or --from %s", u.Failure, rules.ShellWord(u.Failure)) + repeatsFrom
 }
 
 // repeatsFrom follows the advice to use --from with a call.

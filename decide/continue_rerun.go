@@ -3,6 +3,7 @@ package decide
 import (
 	"fmt"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
@@ -15,14 +16,37 @@ func rerunRefusal(j *journal.Plan) *lifeRefusal {
 		refusal.advice = "is not a workflow, so --rerun does not apply. Continue it without --rerun, or use --from with the step"
 	case problem.Unmatched != "":
 		refusal.reason = refusedNoStep
-		refusal.advice = fmt.Sprintf("has no failure that matches %q, and no finished step of that name. A nested call needs its full path. Recorded failures: %s",
-			problem.Unmatched, rules.QuoteNames(j.KeptFailures()))
+		refusal.advice = fmt.Sprintf("has no failure that matches %q, and no finished step of that name. "+
+			"A nested call needs its full path, and a child or question that has not failed needs --from. Recorded failures: %s",
+			problem.Unmatched, rules.QuoteNames(j.Failures()))
 	case problem.ActedOn != "":
 		refusal.advice = fmt.Sprintf("has already acted on the outcome of %q, so --rerun cannot repeat it. Use --from %s"+repeatsFrom,
 			problem.ActedOn, rules.ShellWord(problem.ActedOn))
+	case problem.Overdue != "":
+		refusal.advice = fmt.Sprintf("has the overdue timer %q, which would win a race against a call that runs again. "+
+			"To start the timer over, add --rerun %s or a pattern for all such timers", problem.Overdue, rules.ShellWord(problem.Overdue))
 	default:
 		refusal.advice = fmt.Sprintf("would reopen %q, which the workflow had given up and may have replaced with other calls. "+
+			"A step could now succeed, and a wait would start over and take a late signal. "+
 			"If that is safe, add --rerun %s or a pattern for all such calls. Otherwise, do the remaining work in a new job", problem.Reopened, rules.ShellWord(problem.Reopened))
 	}
 	return refusal
+}
+
+// checkRerunAge rejects a finished step whose row an outbox relay may have deleted. Only that row keeps a
+// SQL step from committing twice, and the journal does not say which steps those are.
+func (p *plan) checkRerunAge(j *journal.Plan) *lifeRefusal {
+	graceMs := uint64(rules.DefaultStepGrace.Milliseconds())
+	step := j.RerunResultBefore(p.nowMs - min(graceMs, p.nowMs))
+	if step == "" || p.how.IncludeOnce {
+		return nil
+	}
+	var hasRelay bool
+	p.read(func(v fsm.View) { hasRelay = len(v.Outboxes(p.nowMs)) > 0 })
+	if !hasRelay {
+		return nil
+	}
+	advice := fmt.Sprintf("would repeat %q, which finished over %v hours ago. A SQL step commits again once the relay's --step-grace has passed. "+
+		"If it is another step, or a second run is safe, use --include-once", step, rules.DefaultStepGrace.Hours())
+	return &lifeRefusal{reason: refusedOnce, advice: advice}
 }

@@ -118,7 +118,36 @@ func TestRerun_InBulk(t *testing.T) {
 	if fmt.Sprint(bulk.Done, bulk.Refused) != "1 [{no_such_step 1}]" || !strings.Contains(bulk.Description, `rerun "pay *"`) {
 		t.Errorf("got %+v", bulk)
 	}
-	if kept := journal.LastContinue(f.log.machine.Process("a")).KeptEvents; kept != 1 {
-		t.Errorf("%d events are kept, want only the other failure", kept)
+	if kept := journal.LastContinue(f.log.machine.Process("a")).KeptEvents; kept != 2 {
+		t.Errorf("%d events are kept, want the first write and the other failure", kept)
 	}
+}
+
+func TestPreviewBulk_RerunNeedsItsFormat(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: rules.BulkRerunFormat - 1})
+	_, err := f.PreviewBulk(t.Context(), registry.BulkSpec{
+		Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "flow"}, Rerun: rerunOf("pay").Rerun,
+	})
+	if registry.CodeOf(err) != registry.CodeUnsupported {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
+	outcomes := []journal.Entry{failureAt("pay", ""), {Kind: journal.KindResult, Path: "book", Value: registry.JSON("1")}}
+	f.failWorkflow("old", outcomes...)
+	f.log.stamp += uint64((rules.DefaultStepGrace + time.Hour).Milliseconds())
+	f.failWorkflow("recent", outcomes...)
+	how := rerunOf("pay", "book")
+	f.must(f.PreviewContinue(t.Context(), "old", how)) // only a relay deletes rows
+
+	f.must(f.AcquireOutbox(t.Context(), shopClaim))
+	f.must(f.PreviewContinue(t.Context(), "recent", how))
+	f.must(f.PreviewContinue(t.Context(), "old", rerunOf("pay")))
+	if _, err := f.ContinueProcess(t.Context(), "old", how); !strings.Contains(fmt.Sprint(err), "over 72 hours ago") {
+		t.Fatalf("got %v", err)
+	}
+	how.IncludeOnce = true
+	f.must(f.ContinueProcess(t.Context(), "old", how))
 }

@@ -60,6 +60,9 @@ type Plan struct {
 	events    []plannedEvent
 	versioned bool
 	workflow  bool
+	nowMs     uint64
+	// obstacle is that of a workflow's verdict.
+	obstacle Path
 	// stoppedAt is the sequence of the request with which the job was canceled for its parent, or 0.
 	stoppedAt uint64
 }
@@ -110,7 +113,7 @@ type plannedEvent struct {
 
 // Continue plans the next generation of a finished job.
 func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessRecord, how registry.Continuation, nowMs uint64, children Children) *Plan {
-	p := &Plan{versioned: job.Runs.HandlerVersion > 0, workflow: job.Runs.Workflow != ""}
+	p := &Plan{versioned: job.Runs.HandlerVersion > 0, workflow: job.Runs.Workflow != "", nowMs: nowMs}
 	if how.Rerun != nil && !p.workflow {
 		p.RerunProblem = &RerunProblem{PlainJob: true}
 		return p

@@ -16,6 +16,8 @@ type RerunProblem struct {
 	ActedOn string
 	// Reopened is a given-up call, or a timeout, that would start over without being named.
 	Reopened string
+	// Overdue is a timer that would win its race against a call that runs again.
+	Overdue string
 }
 
 // rerun is like [FromEnd], but also withdraws the outcomes that match the names, and keeps all others.
@@ -23,9 +25,6 @@ func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 	matches := make([][]*plannedEvent, len(names))
 	for i, name := range names {
 		matches[i] = p.matching(name)
-		if len(matches[i]) == 0 {
-			return &RerunProblem{Unmatched: name}
-		}
 		for _, event := range matches[i] {
 			event.matched = true
 		}
@@ -40,11 +39,6 @@ func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 	withdrawn := func(event *plannedEvent) bool {
 		return v.discards(event) || event.matched && (event.pending() || event.turn > keptTurns)
 	}
-	for _, events := range matches {
-		if !slices.ContainsFunc(events, withdrawn) {
-			return &RerunProblem{ActedOn: events[0].label()}
-		}
-	}
 	p.discardIf(withdrawn)
 	// A named timer starts over, or it would fire at once.
 	outcomes := p.latestOutcomes()
@@ -54,6 +48,19 @@ func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 	})
 	if first >= 0 {
 		p.cutKeepingOutcomes(first)
+	}
+	timers := p.racingTimers()
+	for i, name := range names {
+		switch restarted := restartTimers(timers, name, outcomes); {
+		case restarted:
+		case len(matches[i]) == 0:
+			return &RerunProblem{Unmatched: name}
+		case !slices.ContainsFunc(matches[i], withdrawn):
+			return &RerunProblem{ActedOn: matches[i][0].label()}
+		}
+	}
+	if overdue := p.overdueTimers(); len(overdue) > 0 {
+		return &RerunProblem{Overdue: overdue[0]}
 	}
 	p.markLateChildren(v, outcomes)
 	return p.findReopened(v)
@@ -119,6 +126,12 @@ func (p workflowPlan) cutKeepingOutcomes(first int) {
 		outcome := kept[e.Path]
 		return reusable(e) || outcome != nil && outcome.Entry.Kind != KindInterrupted && !e.unnamedInput()
 	})
+	if p.turnsBeforeWrite(first) == 0 {
+		// Without its first write, the workflow would get a new start time, and a step that is named after
+		// the date would run twice. The discarded inputs become empty turns, as in a plain continue.
+		write := &p.events[p.inputs[first].write]
+		write.discarded, write.afterCut = false, false
+	}
 }
 
 // markLateChildren marks the children that may have compensated for a named failure, which no rehearsal
@@ -155,4 +168,14 @@ func (p workflowPlan) findReopened(v verdict) *RerunProblem {
 		}
 	}
 	return nil
+}
+
+// RerunResultBefore returns a named step that has finished before a time and runs again, or "".
+func (p *Plan) RerunResultBefore(ms uint64) string {
+	for _, event := range p.events {
+		if event.matched && event.Entry.Kind == KindResult && event.Entry.AtMs < ms {
+			return event.label()
+		}
+	}
+	return ""
 }

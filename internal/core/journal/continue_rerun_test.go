@@ -15,25 +15,27 @@ func rerunOf(names string) registry.Continuation {
 }
 
 func TestRerun_Discards(t *testing.T) {
-	const cut = "-failure a; -turns a; "
+	// The first write stays, because it has the start time.
+	const first, cut = "-failure a; turns a; ", "-failure a; -turns a; "
 	for name, c := range map[string]struct{ names, journal string }{
 		"a pattern":                    {"p*", "result p1; turns p1; -retry p2; -failure p2; -turns p2; result p3; -turns p3; -failure p4; -turns p4"},
 		"no other failure":             {"a", "failure x; turns x; " + cut + "retry y; failure y; -turns y; question q; result q/send; closing unanswered; expired q; -turns q"},
-		"an earlier verdict":           {"a", "!failure v; -turns v; " + cut + "!interrupted i 2"},
-		"a later verdict":              {"a", cut + "!canceled work.cancel/2; -turns work.cancel/2; !interrupted i 2"},
-		"a later result":               {"a r", cut + "-result r; -turns r; result s; -turns s"},
-		"a result after the verdict":   {"r", "!failure v; -turns v; -result r; -turns r"},
+		"an earlier verdict":           {"a", "!failure v; turns v; " + cut + "!interrupted i 2"},
+		"a later verdict":              {"a", first + "!canceled work.cancel/2; -turns work.cancel/2; !interrupted i 2"},
+		"a later result":               {"a r", first + "-result r; -turns r; result s; -turns s"},
+		"a result after the verdict":   {"r", "!failure v; turns v; -result r; -turns r"},
 		"a pending result":             {"r", "-result r; result s; result a; turns a"},
 		"a pending failure":            {"f", "-failure f; failure g; result a; turns a"},
 		"a second failure and a stall": {"a r", "result b; -result r; continued work.continue/1; turns work.continue/1; " + cut + "-turns b"},
-		"no outcome of a wait":         {"a", cut + "timer t; listen s; spawn c; signal s; fired t; received s; joined c; -turns t s c"},
-		"the loser of a race":          {"a", cut + "timer t; -listen s; fired t; -turns t; -interrupted s 2; signal s"},
-		"a named timer":                {"a t", "-timer t; " + cut + "-fired t; -turns t"},
+		"no outcome of a wait":         {"a", first + "timer t; listen s; spawn c; signal s; fired t; received s; joined c; -turns t s c"},
+		"the loser of a race":          {"a", first + "timer t; -listen s; fired t; -turns t; -interrupted s 2; signal s"},
+		"a named timer":                {"a t", "-timer t; " + first + "-fired t; -turns t"},
 		"the timeout of a named step":  {"b", "result x; turns x; -fired work.timeout/t; -turns work.timeout/t; -interrupted b 2; result y; -turns y"},
-		"a named timeout":              {"a work.timeout/*", cut + "spawn c; -fired work.timeout/t; -turns work.timeout/t"},
+		"a named timeout":              {"a work.timeout/*", first + "spawn c; -fired work.timeout/t; -turns work.timeout/t"},
 		"no loser before the cut":      {"a*", "result x; turns x; interrupted a1 1; " + cut + "-turns"},
-		"an expired question":          {"q", "question q; -result q/send; -closing unanswered; -expired q; -turns q"},
-		"a name with a slash":          {"a/b", "-failure a%2Fb; -turns a%2Fb"},
+		"an expired question":          {"q", "question q; -result q/send; -closing unanswered; -expired q; turns q"},
+		"the timers of a race":         {"m/*", "timer m/0/t; -timer m/1/t; turns; -failure m/1/a; turns m/1/a"},
+		"a name with a slash":          {"a/b", "-failure a%2Fb; turns a%2Fb"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entries, verdict, want := markedJournal(c.journal)
@@ -69,6 +71,32 @@ func TestRerun_Problems(t *testing.T) {
 		if got == nil || *got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
+	}
+}
+
+func TestContinue_WarnsOfOverdueTimers(t *testing.T) {
+	for text, want := range map[string]bool{
+		"timer t; !failure m/1/a; turns m/1/a":           true,
+		"timer t; !failure a; turns a; fired t; turns t": true,
+		"timer t; fired t; turns t; !failure a; turns a": false,
+		"!failure a; turns a; timer t; turns":            false,
+		"timer m/0/t; !failure m/1/a; turns m/1/a":       false,
+		"timer t; failure a; turns a":                    false,
+	} {
+		entries, verdict, _ := markedJournal(text)
+		p := planOf(t, endedWorkflow("", verdict...), registry.Continuation{}, entries...)
+		p.nowMs = 1
+		if warnings := p.Summary().Warnings; strings.Contains(fmt.Sprint(warnings), "Overdue") != want {
+			t.Errorf("%s: got %q", text, warnings)
+		}
+	}
+}
+
+func TestSummary_WarnsOfAnObstacle(t *testing.T) {
+	entries := workflowEntries("failure ship; turns ship; result refund; turns refund")
+	warnings := planOf(t, endedWorkflow("refund", 1), registry.Continuation{From: FromEnd}, entries...).Summary().Warnings
+	if !strings.Contains(fmt.Sprint(warnings), `may have called "refund"`) {
+		t.Errorf("got %q", warnings)
 	}
 }
 
@@ -110,6 +138,7 @@ func TestSummary_CountsAndWarnings(t *testing.T) {
 		"a finished step":     {rerunOf("c r"), loop, "[c r] 1 1 1 [b]", []string{`failure of "c"`, "old idempotency keys"}},
 		"from":                {registry.Continuation{From: "b"}, loop, "[b c r] 1 2 1 []", []string{`may happen twice: "r".`}},
 		"waits that recur":    {registry.Continuation{From: FromEnd}, waits, "[a] 0 1 3 []", nil},
+		"a kept answer":       {rerunOf("a"), waits, "[a] 0 1 3 []", []string{"Calls followed", `what they were about: "q".`}},
 		"restart":             {registry.Continuation{Restart: true}, waits, "[a c s q] 3 1 0 []", []string{`may happen twice: "c".`}},
 	} {
 		entries, verdict, _ := markedJournal(c.journal)

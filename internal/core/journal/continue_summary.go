@@ -86,8 +86,10 @@ func namesOf(calls []*plannedCall, wanted func(*plannedCall) bool) (names []stri
 // staysFailed is false for the loser of a race, which needs no repair.
 func (c *plannedCall) staysFailed() bool { return c.failed() && !c.discarded && !c.latest.lostToCall }
 
-// KeptFailures returns the names of all failures that stay.
-func (p *Plan) KeptFailures() []string { return namesOf(p.calls(), (*plannedCall).staysFailed) }
+// Failures returns the names of all calls that have failed.
+func (p *Plan) Failures() []string {
+	return namesOf(p.calls(), func(c *plannedCall) bool { return c.failed() && !c.latest.lostToCall })
+}
 
 // Summary counts the calls by their fate. It leaves NewKeys to the caller, who knows the storage format.
 func (p *Plan) Summary() *registry.ContinuePlan {
@@ -131,20 +133,31 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 		}
 	}
 	if !slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.discarded && event.Entry.place != keyNote }) {
-		if !p.workflow || !slices.ContainsFunc(calls, (*plannedCall).staysFailed) {
-			return []string{"Nothing is discarded."}
+		if p.workflow && slices.ContainsFunc(calls, (*plannedCall).staysFailed) {
+			warn("Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name", (*plannedCall).staysFailed)
+		} else {
+			warnings = append(warnings, "Nothing is discarded.")
 		}
-		warn("Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name", (*plannedCall).staysFailed)
 	}
 	if failure := p.firstHandledFailure(); failure != nil {
 		text := fmt.Sprintf("Calls followed the failure of %q, and may have undone it, replaced it or used its outcome", failure.label())
 		warn(text, func(c *plannedCall) bool { return c.mayReactTo(failure) })
+		warn("These questions keep their answers, even if the repair changes what they were about", func(c *plannedCall) bool {
+			return c.latest.Entry.Kind == KindAnswered && !c.discarded && c.mayReactTo(failure)
+		})
+	} else if p.obstacle != "" && !p.NewKeys {
+		warnings = append(warnings, fmt.Sprintf("The workflow may have called %q in response to its error. "+
+			"If that has undone its work, the job needs a restart.", p.obstacle.String()))
+	}
+	if overdue := p.overdueTimers(); len(overdue) > 0 && p.workflow {
+		warnings = append(warnings, "Overdue timers will win any race against the calls that run again. "+
+			"To start them over, name them in --rerun: "+rules.QuoteNames(overdue)+".")
 	}
 	if p.NewKeys {
-		warn("Finished steps or spawned children run again with new idempotency keys, so their effects may happen twice", (*plannedCall).repeatsEffect)
+		warn("Finished steps or spawned children can run again with new idempotency keys, so their effects may happen twice", (*plannedCall).repeatsEffect)
 	} else if p.workflow {
 		warn("Finished steps run again with their old idempotency keys, so a provider may drop them as duplicates, "+
-			"and a SQL step that has committed returns its stored result", (*plannedCall).repeatsEffect)
+			"and within the relay's --step-grace, a SQL step that has committed returns its stored result", (*plannedCall).repeatsEffect)
 	}
 	return warnings
 }

@@ -105,6 +105,7 @@ func newWorkflowPlan(plan *Plan, previous registry.PastLife) workflowPlan {
 // discard marks what a continue does not keep.
 func (p workflowPlan) discard(v verdict, how registry.Continuation, children Children) {
 	cause := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return v.discards(input.outcome) })
+	p.obstacle = v.Obstacle
 	if v.Obstacle != "" {
 		p.markSpawnsAfter(cause)
 	}
@@ -114,7 +115,7 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation, children Chi
 	case from == "":
 		p.discardIf(v.discards)
 		if v.Obstacle != "" || v.Truncated {
-			p.Unsafe = &Unsafe{Workflow: true, Obstacle: v.Obstacle.String(), Handled: p.KeptFailures()}
+			p.Unsafe = &Unsafe{Workflow: true, Obstacle: v.Obstacle.String(), Handled: namesOf(p.calls(), (*plannedCall).staysFailed)}
 			if cause >= 0 {
 				p.Unsafe.Failure = p.inputs[cause].outcome.label()
 			}

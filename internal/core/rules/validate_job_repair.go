@@ -12,6 +12,13 @@ import (
 // FromEnd is the value of [registry.Continuation.From] that keeps every result.
 const FromEnd = "work.end"
 
+// DefaultStepGrace is how long a relay keeps the row of a finished SQL step. It exceeds the 48 hours that
+// the shipped backups cover.
+const DefaultStepGrace = 72 * time.Hour
+
+// BulkRerunFormat is the first storage format that has [registry.BulkSpec.Rerun].
+const BulkRerunFormat = 6
+
 // ValidateReason checks the reason that an operator gives for a repair.
 func ValidateReason(reason string) error {
 	return validateText("reason", reason, registry.MaxReasonBytes)

@@ -238,14 +238,22 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.reruns("ship", "ship")
 		x.completes("1")
 	})
-	// The timer precedes the cut, and keeps its deadline. Spec 17.8.
-	inBubble(t, "race_around_named_step_is_decided_anew", func(x *fixture) {
+	inBubble(t, "overdue_timer_starts_over", func(x *fixture) {
 		x.start(sequence(race(batch(ship, invoice), sleep("deadline", time.Minute)), bug(errPartial)))
 		x.fails("some_are_down")
 		x.repaired.Store(true)
-		time.Sleep(time.Minute)
-		x.must(x.continueJob(rerun("ship")))
-		x.completes("1")
+		time.Sleep(time.Hour)
+		x.contains(x.continueJob(rerun("ship")), "overdue timer", "--rerun deadline")
+		x.must(x.continueJob(rerun("ship", "dead*")))
+		x.completes("0")
+	})
+	inBubble(t, "start_time_stays", func(x *fixture) {
+		x.failAndRepair(func(ctx context.Context, f *flow) error {
+			dated := step("invoice-"+f.run.Now().Format(time.DateOnly), works)
+			return batch(ship, dated)(ctx, f)
+		})
+		time.Sleep(25 * time.Hour)
+		x.reruns("ship", "ship")
 	})
 	inBubble(t, "plan_warns_of_undo", func(x *fixture) {
 		x.failAndRepair(batch(step("charge", works), withUndo(ship, step("refund", works))))
