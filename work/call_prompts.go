@@ -40,7 +40,9 @@ func (c *baseCall) checkPayload(path journal.Path, payload registry.JSON) error 
 		return nil
 	}
 	return c.end(Code(FailureStepChanged, fmt.Errorf("question %q was asked with another %s, so its answer does not apply: "+
-		"deploy the code that asked it, and keep the payload the same in every replay", path, where)))
+		"deploy the code that asked it, and keep the payload the same in every replay. After a repair, ask again with "+
+		"`job cancel --force` and `job continue --from %s`, which also repeats later steps, with new idempotency keys",
+		path, where, rules.ShellWord(path.String()))))
 }
 
 // difference returns the path of the first difference between two JSON values, or "". A field that only one has

@@ -72,7 +72,7 @@ func TestMap_OverStructs(t *testing.T) {
 	inBubble(t, "stops/halfway", func(x *fixture) {
 		payAndWait := sequence(pay, receive("go"))
 		deploy(x, forEach(payAndWait, ann, bob), forEach(payAndWait, bob, ann))
-		x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item", "restart the job")
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item", "A restart repeats every item")
 		x.hasRun("")
 	})
 

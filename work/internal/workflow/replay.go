@@ -16,11 +16,13 @@ import (
 const (
 	callsAdvice = "After a deploy, raise the version and branch on Run.HandlerVersion, or roll back"
 	inputAdvice = "After a deploy that changes an input or its fields, raise the version. Read settings, times and random values inside a step"
-	orderAdvice = "Deploy code that restores the order of the items. If it was random, as for the keys of a Go map, sort them and restart the job"
+	orderAdvice = "Deploy code that restores the order of the items, with any new items last. If it was random, as for the keys of a Go map, sort them for new jobs. " +
+		"The change is harmless only if every item had finished, and the order of the results does not matter. A restart repeats every item, with new idempotency keys"
 	// These are for what a continue has kept. NAME stands for the call's path.
-	keptChildAdvice = "After a deploy, raise the version. After a repair, run the child again with `job cancel --force` and " +
+	keptChildAdvice = "After a deploy, raise the version. After a repair, if the child is safe to repeat, run it again with `job cancel --force` and " +
 		"`job continue --from NAME`, which also repeats later steps, with new idempotency keys"
-	keptResultAdvice = "After a deploy, raise the version. After a repair, run the step again with `job cancel --force` and `job continue --rerun NAME`"
+	keptResultAdvice = "After a deploy, raise the version. After a repair, if the step is safe to repeat, as a report is, " +
+		"run it again with `job cancel --force` and `job continue --rerun NAME`"
 	// UndoneAdvice follows all advice for --lenient, which would keep the results of steps that were undone.
 	UndoneAdvice = "A job that has undone its work needs `job cancel --force` and `job restart` instead"
 )
@@ -194,10 +196,10 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 			r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values, or the items have moved", c))
 		}
 	case version == fmt.Sprint(r.attempt.Version):
-		advice = strings.Replace(advice, "NAME", rules.ShellWord(c.Path.String()), 1)
-		if c.item != nil {
-			advice += ". If the items of its map have moved, deploy code that restores their order instead"
+		if c.item != nil || advice != inputAdvice {
+			advice += ". If the items of its map or loop have moved, instead deploy code that restores their order, with any new items last"
 		}
+		advice = strings.Replace(advice, "NAME", rules.ShellWord(c.Path.String()), 1)
 		r.diverge(advice, "%v was recorded with another input", c)
 	case !r.rehearses:
 		r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded with another input, by version %s", c, version))
