@@ -66,10 +66,19 @@ class Shop:
     def command(self, line):
         cli(*shlex.split(line), self.job.id, "--addrs", self._cluster.addrs[0])
 
-    def stall(self):
+    def raise_version(self, function):
+        self._app = Holdfast(self._cluster.urls[0])
+
+        @self._app.workflow(self._kind, version=2)
+        async def workflow(run, _):
+            await function(run)
+
+        return self._app
+
+    def stall(self, code="replay_diverged"):
         """Returns the message of the divergence."""
         with self._cluster.worker(self._app):
-            eventually(lambda: self._app.sync.get(self.job).error_code == "replay_diverged")
+            eventually(lambda: self._app.sync.get(self.job).error_code == code)
         return self._app.sync.get(self.job).error_message
 
     def fail(self):
@@ -169,7 +178,9 @@ def test_a_named_report_runs_again_with_its_old_key(report):
 
 def test_a_kept_report_stalls_with_advice_that_pays_nobody_twice(report):
     report.rerun("pay *")
-    for command in commands_in(report.stall())[:2]:
+    message = report.stall()
+    assert re.search("if the step is safe to repeat.*items of its loop have moved", message)
+    for command in commands_in(message)[:2]:
         report.command(command)
     assert report.finish() == ["pay 1", "pay 3", "report 1/1"]
     assert not report.with_new_keys
@@ -225,8 +236,11 @@ def test_a_lenient_job_accepts_kept_steps_that_took_the_time(shop):
     assert shop.finish() == ["pay 1", "pay 3"]
 
 
+@pytest.mark.parametrize("version", [1, 2])
 @pytest.mark.parametrize("call", ["step", "spawn"])
-def test_a_map_whose_items_have_moved_stalls_until_their_order_is_restored(app, kind, shop, call):
+def test_a_map_whose_items_have_moved_stalls_until_their_order_is_restored(
+    app, kind, shop, call, version
+):
     order = PEOPLE
     mailed = []
 
@@ -244,11 +258,89 @@ def test_a_map_whose_items_have_moved_stalls_until_their_order_is_restored(app, 
 
     shop.start(payroll)
     shop.rerun("pay *")
+    if version == 2:
+        shop.raise_version(payroll).job(kind + "-child")(lambda run, person: send(person))
     assert "restores their order" in shop.stall()
     order = [0, 2, 4, *UNLUCKY]
     shop.command("job release")
     assert shop.finish() == ["pay 1", "pay 3"]
     assert sorted(mailed) == list(PEOPLE)
+
+
+def test_a_new_version_may_pass_old_arguments_to_another_call_of_a_map(shop):
+    async def order(run):
+        reserved = await succeeds(shop.step(run, "reserve", fails=True))
+        calls = [("mail", 2), ("text", 1), ("mail", 3)] if reserved else [("mail", 1)]
+        await run.map("notices", calls, lambda call: shop.step(run, *call), limit=1)
+        conclude(reserved)
+
+    shop.start(order)
+    shop.raise_version(order)
+    shop.rerun("reserve")
+    assert shop.finish() == ["reserve", "text", "mail"]
+
+
+def test_a_question_with_another_payload_stalls_with_advice_that_asks_again(app, shop):
+    async def payroll(run):
+        async def approve(number):
+            await app.answer(shop.job, True, number=number)
+
+        paid = await shop.payroll(run)
+        await run.ask("sign off", bool, timeout=600, payload=sum(paid), send=approve)
+        conclude(*paid)
+
+    shop.start(payroll)
+    shop.rerun("pay *")
+    cancel, resume = commands_in(shop.stall("step_changed"))
+    shop.command(cancel)
+    shop.command(resume)
+    assert shop.finish() == ["pay 1", "pay 3"]
+
+
+def test_a_rerun_of_the_first_step_keeps_the_start_time(shop):
+    async def order(run):
+        started = run.now()
+        paid = await succeeds(shop.step(run, f"pay {started}", fails=True))
+        await shop.step(run, f"ship {started}")
+        conclude(paid)
+
+    shop.start(order)
+    shop.rerun("pay *")
+    assert [name.split()[0] for name in shop.finish()] == ["pay"]
+    assert not shop.with_new_keys
+
+
+def test_an_overdue_deadline_of_a_child_has_to_start_over(app, kind, shop):
+    @app.workflow(kind + "-child")
+    async def child(run, _):
+        await shop.step(run, "pay", fails=True)
+
+    async def order(run):
+        payment = run.spawn("payment", child, None)
+        deadline = run.timer("deadline", 0.001 if shop.down else 600)
+        # However slow the child is, the deadline must not win the first run.
+        winner = await run.select(*([payment] if shop.down else [payment, deadline]))
+        await (payment if winner is payment else shop.step(run, "invoice"))
+
+    shop.start(order)
+    with pytest.raises(ClusterError, match=r"add --rerun \W?deadline"):
+        shop.rerun("payment")
+    shop.rerun("payment", "deadline")
+    assert shop.finish() == ["pay"]
+
+
+def test_a_race_with_a_denied_step_keeps_its_winner(shop):
+    async def order(run):
+        reserved = await succeeds(shop.step(run, "reserve", fails=True))
+        denied = asyncio.create_task(succeeds(shop.step(run, "draft", estimate={"tokens": 2})))
+        signal = asyncio.create_task(run.wait_for("go", int))
+        done, _ = await asyncio.wait([denied, signal], return_when=asyncio.FIRST_COMPLETED)
+        await shop.step(run, "apologize" if denied in done else "thank")
+        conclude(reserved)
+
+    shop.start(order, signals=[1], budget={"tokens": 1})
+    shop.rerun("reserve")
+    assert shop.finish() == ["reserve"]
 
 
 @pytest.mark.parametrize("name", ["reserve", "ship"])

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Holdfast, type StepOptions, type SubmitOptions, type WorkflowRun } from "holdfast-sdk";
 import { call, eventually, proxy } from "./helpers.js";
-import { dayMs, decline, Harness, type Program } from "./workflow-helpers.js";
+import { dayMs, decline, Harness, type Program, silent } from "./workflow-helpers.js";
 
 const h = new Harness();
 const { app, service } = h;
@@ -62,13 +62,21 @@ async function completesWith(id: string, effects: string[]): Promise<void> {
   assert.deepEqual([service.effects, service.withNewKeys], [effects, []]);
 }
 
-async function divergence(id: string): Promise<string> {
-  await eventually(async () => (await app.get(id)).error?.code === "replay_diverged");
+async function divergence(id: string, code = "replay_diverged"): Promise<string> {
+  await eventually(async () => (await app.get(id)).error?.code === code);
   return h.attemptError(id);
 }
 
 function forceCancel(id: string): Promise<string> {
   return h.cli("cancel", "--force", "--wait", id);
+}
+
+/** Replaces the worker, and returns the function that stops the new one. */
+async function raiseVersion(program: Program): Promise<() => Promise<void>> {
+  await h.stopWorker();
+  const next = new Holdfast({ nodes: [h.node], env: {}, logger: silent });
+  next.workflow("workflow", { version: 2 }, program);
+  return h.cluster.work(next);
 }
 
 // A loop.
@@ -173,6 +181,7 @@ test("a kept step with another input stops the job, and its advice repairs that"
   });
   await rerun(id, "pay *");
   assert.match(await divergence(id), /`job cancel --force` and `job continue --rerun 'today'\\''s a\/b report'`/);
+  assert.match(await divergence(id), /if the step is safe to repeat.*items of its loop have moved/);
   await forceCancel(id);
   await h.cli("continue", "--rerun", report, id);
   await completesWith(id, [...unpaid, report]);
@@ -211,22 +220,29 @@ test("a lenient job accepts kept steps whose input is the time", async () => {
   await completesWith(id, unpaid);
 });
 
-for (const type of ["step", "child"]) {
-  test(`a map over the successes stops until its items have their old order: ${type}`, async () => {
+for (const [type, version] of [
+  ["step", 1],
+  ["child", 1],
+  ["step", 2],
+  ["child", 2],
+] as const) {
+  test(`a map over the successes stops until its items have their old order: ${type}, version ${version}`, async (t) => {
     let order = people;
     const send = (run: WorkflowRun, input: number) =>
       run.step("mail", () => service.effects.push(`mail ${input}`), { input });
     const child = h.running(send);
-    const id = await failed(unpaid, async (run) => {
+    const program: Program = async (run) => {
       const paid = await payroll(run);
       const recipients = order.filter((person) => paid[person]);
       const mail = async (person: number) =>
         await (type === "step" ? send(run, person) : run.spawn("mail", "workflow", person, child));
       await run.map("mails", recipients, mail, { limit: people.length });
       conclude(paid);
-    });
+    };
+    const id = await failed(unpaid, program);
+    if (version === 2) t.after(await raiseVersion((run, input) => (run.id === id ? program : send)(run, input)));
     await rerun(id, "pay *");
-    assert.match(await divergence(id), /"mails\/[12]\/mail" was recorded with another input.*restores their order/);
+    assert.match(await divergence(id), /"mails\/[12]\/mail".*restores their order/);
     order = [0, 2, 4, 1, 3];
     await h.cli("release", id);
     await app.result(id);
@@ -247,7 +263,77 @@ test("a map that skips the failures keeps its indexes, even without inputs", asy
   await completesWith(id, [...unpaid, "mail 1", "mail 3"]);
 });
 
+test("a new version may pass an old input to another call of a map", async (t) => {
+  const program: Program = async (run) => {
+    const reserved = await succeeds(service.step(run, "reserve"));
+    const notify = (input: number) => service.step(run, reserved && input === 1 ? "text" : "mail", { input });
+    await run.map("notices", reserved ? [2, 1, 3] : [1], notify, { limit: 1 });
+    conclude([reserved]);
+  };
+  const id = await failed(["reserve"], program);
+  t.after(await raiseVersion(program));
+  await rerun(id, "reserve");
+  await app.result(id);
+  assert.deepEqual(service.effects, ["reserve", "text", "mail"]);
+});
+
+test("a question with another payload stops the job, and its advice asks again", async () => {
+  const id = await failed(unpaid, async (run) => {
+    const paid = await payroll(run);
+    await run.ask("sign off", {
+      schema: Boolean,
+      withinMs: dayMs,
+      payload: paid,
+      send: ({ number }) => app.answer(run.id, true, { number }),
+    });
+    conclude(paid);
+  });
+  await rerun(id, "pay *");
+  assert.match(await divergence(id, "step_changed"), /`job cancel --force` and `job continue --from 'sign off'`/);
+  await forceCancel(id);
+  await h.cli("continue", "--from", "sign off", id);
+  await completesWith(id, unpaid);
+});
+
+test("a rerun of the first step keeps the start time", async () => {
+  const id = await failed(["pay"], (run) =>
+    run.scope(run.now().toISOString(), async () => {
+      const paid = await succeeds(service.step(run, "pay"));
+      await service.step(run, "ship");
+      conclude([paid]);
+    }),
+  );
+  await rerun(id, "*/pay");
+  await completesWith(id, ["pay"]);
+});
+
 // Fallbacks and undos.
+
+test("an overdue deadline of a child has to start over", async () => {
+  const child = h.running((run) => service.step(run, "pay"));
+  const id = await failed(["pay"], async (run) => {
+    const payment = run.spawn("payment", "workflow", null, child);
+    const { key } = await run.select({ payment, deadline: run.timer("deadline", 600_000) });
+    if (key === "deadline") await service.step(run, "invoice");
+  });
+  await h.result((run) => run.sleep("past the deadline", 700_000));
+  await assert.rejects(rerun(id, "payment"), /add --rerun \W?deadline/);
+  await rerun(id, "payment", "deadline");
+  await completesWith(id, ["pay"]);
+});
+
+test("a race with a denied step keeps its winner", async () => {
+  const order: Program = async (run) => {
+    await h.send(run, "go", "thank");
+    const reserved = await succeeds(service.step(run, "reserve"));
+    const denied = service.step(run, "draft", { estimate: { tokens: 2 } }).catch(() => "apologize");
+    await service.step(run, await Promise.race([denied, run.waitFor<string>("go")]));
+    conclude([reserved]);
+  };
+  const id = await failed(["reserve"], order, { budget: { tokens: 1 } });
+  await rerun(id, "reserve");
+  await completesWith(id, ["reserve"]);
+});
 
 for (const step of ["reserve", "ship"]) {
   test(`a rerun of ${step} keeps the failure that a fallback has replaced`, async () => {

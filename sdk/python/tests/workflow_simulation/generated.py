@@ -21,6 +21,7 @@ from .trial import ViolationError, play_with_faults
 
 # By the life of the job.
 _FAILURE_RATES = {1: 0.6, 2: 0.5, 3: 0.1}
+_LEADING = Statement("step", 1003, 0.02, tolerant=False, parts=[])
 _HANDLED = Statement("risky", 1001, 0.02, tolerant=True, parts=[])
 _ESCAPING = Statement("risky", 1002, 0.02, tolerant=False, parts=[])
 _FAIL_AT_FIRST = ("risky 1001", "risky 1002")
@@ -38,6 +39,8 @@ def scenario_of(seed):
 def rerun_scenario_of(seed):
     """Puts the program between two failures, so that all of it can follow the cut of --rerun."""
     parts = [_HANDLED, program_of(seed).body, _ESCAPING]
+    if seed % 2 == 0:  # a cut at the first input is a special case
+        parts.insert(0, _LEADING)
     body = Statement("sequence", 1000, 0, tolerant=False, parts=parts)
     return functools.partial(run_program, Program(body, shares=False), reruns=True)
 

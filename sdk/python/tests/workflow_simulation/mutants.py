@@ -164,7 +164,7 @@ def _lose_after_the_cut(patch, *kinds):
         original(self, first, lambda entry: survives(entry) and entry.kind not in kinds)
 
 
-@_mutant("a rerun repeated a step that it did not name", seed=0, scenarios=rerun_scenario_of)
+@_mutant("a rerun repeated a step that it did not name", seed=3, scenarios=rerun_scenario_of)
 def a_rerun_discards_the_failures_after_its_cut(patch):
     _lose_after_the_cut(patch, "failure")
 

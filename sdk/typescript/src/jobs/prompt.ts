@@ -86,7 +86,7 @@ export function checkSchema(attempt: ValueChecker, path: string, schema: unknown
 }
 
 /** @internal Fails the attempt if a question was asked about something else, because its answer does not apply. */
-export function checkPayload(attempt: ValueChecker, path: string, payload: unknown): void {
+export function checkPayload(attempt: ValueChecker, path: string, payload: unknown, moreAdvice = ""): void {
   const recorded = attempt.journal.get(path)?.payload;
   if (recorded === undefined || payload === undefined) return;
   const text = orInvalid(attempt, path, () => jsonOf("payload", payload).text);
@@ -95,7 +95,7 @@ export function checkPayload(attempt: ValueChecker, path: string, payload: unkno
   const advice = "deploy the code that asked it, and keep the payload the same in every replay";
   attempt.fail(
     codes.stepChanged,
-    `question "${path}" was asked with another ${where}, so its answer does not apply: ${advice}`,
+    `question "${path}" was asked with another ${where}, so its answer does not apply: ${advice}${moreAdvice}`,
   );
 }
 

@@ -201,6 +201,8 @@ export class Attempt {
       this.#host.changed();
     }
     if (this.#cancellationIsDue()) return;
+    // A denial is stored already, and a rerun delivers outcomes in that order.
+    if (resolved.some((entry) => entry.done)) return;
     if (timer_due) return this.#fire(agenda);
     if (offers.length === 0 || this.#rejections.size > 0) return;
     // The signals of a group go alone, since a child's turn may end the wait for them.
@@ -229,6 +231,7 @@ export class Attempt {
       const hasSql = startable.some((run) => run.call.body?.db);
       if (this.#writes.due || (hasSql && this.#workflow.records.length > 0)) await this.#store([]);
       await this.#host.checkTimeout();
+      for (const run of startable) this.replay.checkMoved(run.call);
       if (this.#host.halted || this.#cancellationIsDue()) return;
       for (const run of startable) this.#steps.start(run);
     }

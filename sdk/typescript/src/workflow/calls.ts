@@ -1,6 +1,7 @@
 // The calls of a workflow, and how a write describes them.
 import type { AsyncResource } from "node:async_hooks";
 import type { Details } from "../jobs/details.js";
+import { displayPath } from "../jobs/path.js";
 import type { Needs } from "../jobs/permits.js";
 import type { Step, StepOptions } from "../jobs/steps.js";
 import type { Database } from "../sql/database.js";
@@ -83,6 +84,17 @@ export function describeCalls(descriptions: Iterable<string>): string[] {
     return [...calls.slice(0, count), `${rest.length} more with the hash ${hashOf(rest.join("\n"))}`];
   }
   return calls;
+}
+
+/** Returns the commands with which an operator repeats a call. */
+export function repairCommands({ type, path }: Call): string {
+  const name = displayPath(path);
+  const quoted = /^[\w./-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  const command =
+    type === "step"
+      ? `\`job continue --rerun ${quoted}\``
+      : `\`job continue --from ${quoted}\`, which also repeats later steps, with new idempotency keys`;
+  return `\`job cancel --force\` and ${command}`;
 }
 
 export function onlyIn(calls: string[], others: string[]): string {

@@ -121,7 +121,7 @@ export async function mapItems<Result>(
     items.push(context.runInAsyncScope(() => positions.run({ ...position, item }, runItem, item, items.length)));
     return true;
   };
-  const slots = new Slots(workflow, limit, position.item, start);
+  const slots = new Slots(workflow, position.scope, limit, position.item, start);
   workflow.maps.add(slots);
   slots.fill();
   for (const item of items) await item; // each starts its successor before it settles

@@ -25,6 +25,12 @@ export class Item {
     return slots.running.has(this) || (this.withdrawnAt === 0 && this.#slots.outer?.runsIn(slots) === true);
   }
 
+  /** Returns the path of a call for each map around it, without the index of its item in that map. */
+  patternsOf(path: string): string[] {
+    const { scope, outer } = this.#slots;
+    return [scope + path.slice(scope.length).replace(/\d+/, ""), ...(outer?.patternsOf(path) ?? [])];
+  }
+
   hold(turn: number): void {
     if (!this.#slots.running.delete(this)) return;
     this.withdrawnAt = turn;
@@ -49,6 +55,7 @@ export class Item {
 
 export class Slots {
   readonly clock: { readonly nowMs: number };
+  readonly scope: string;
   readonly outer: Item | undefined;
   readonly running = new Set<Item>();
   /** The items that wait for their continue, and those that have had it and wait for a slot. */
@@ -58,8 +65,15 @@ export class Slots {
   readonly #start: (item: Item) => boolean;
 
   /** `start` begins the next item, and returns false if there is none. */
-  constructor(clock: Slots["clock"], limit: number, outer: Item | undefined, start: (item: Item) => boolean) {
+  constructor(
+    clock: Slots["clock"],
+    scope: string,
+    limit: number,
+    outer: Item | undefined,
+    start: (item: Item) => boolean,
+  ) {
     this.clock = clock;
+    this.scope = scope;
     this.outer = outer;
     this.#limit = limit;
     this.#start = start;

@@ -5,7 +5,7 @@ import { runtime } from "../runtime/runtime.js";
 import { codes } from "../values/codes.js";
 import { describe, ifUndone } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
-import { type Call, describeCalls, onlyIn } from "./calls.js";
+import { type Call, describeCalls, onlyIn, repairCommands } from "./calls.js";
 import type { Host } from "./host.js";
 import { Runner } from "./run.js";
 import { inputOf } from "./values.js";
@@ -21,19 +21,13 @@ const inputAdvice =
   "After a deploy that changes an input or its fields, raise the version. " +
   "Read settings, times and random values inside a step";
 /** Any other remedy would serve some items twice, and others never. */
-const itemsAdvice = "If the items of its map have moved, deploy code that restores their order instead";
+const itemsAdvice = "deploy code that restores their order, with any new items last";
 const lenientAdvice = `If the change is harmless, run \`job release --lenient\`. ${ifUndone}`;
 const unobserved: Observer = { warnings: { add: () => undefined }, fault: () => undefined };
 
-function keptAdvice({ type, path }: Call): string {
-  const name = displayPath(path);
-  const quoted = /^[\w./-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
-  const repair = `After a repair, run the ${type} again with \`job cancel --force\``;
-  const command =
-    type === "child"
-      ? `\`job continue --from ${quoted}\`, which also repeats later steps, with new idempotency keys`
-      : `\`job continue --rerun ${quoted}\``;
-  return `After a deploy, raise the version. ${repair} and ${command}`;
+function keptAdvice(call: Call): string {
+  const safe = call.type === "child" ? "the child is safe to repeat" : "the step is safe to repeat, as a report is";
+  return `After a deploy, raise the version. After a repair, if ${safe}, run it again with ${repairCommands(call)}`;
 }
 
 export class Replay {
@@ -49,6 +43,8 @@ export class Replay {
   mismatch: string | undefined;
   readonly #host: Host;
   readonly #without: ReadonlySet<string> | undefined;
+  /** The paths of the calls that now have another input, by their recorded digests and patterns. */
+  readonly #changed = new Map<string, string>();
   #runtime = runtimeVersion;
 
   /** With `without`, this is a rehearsal, which withdraws those inputs and has no effect on the attempt. */
@@ -167,8 +163,9 @@ export class Replay {
 
   /** Precedes a write, whose new children may duplicate those that a repair has kept under other paths. */
   compareKeptChildren(): void {
-    for (const call of this.workflow.unrecorded.values())
-      if (call.type === "child") this.compareInput(call, { kept: true });
+    const children = [...this.workflow.unrecorded.values()].filter((call) => call.type === "child");
+    for (const call of children) this.compareInput(call, { kept: true });
+    for (const call of children) if (this.workflow.isNew(call)) this.checkMoved(call);
   }
 
   compareInput(call: Call, { kept = false } = {}): void {
@@ -177,9 +174,24 @@ export class Replay {
     const problem = `${call.type} "${call.path}" was recorded with another input`;
     // A fallback may have replaced a call that has failed, so that must not simply run again.
     let advice = kept && !this.workflow.journal.outcome(call.path)?.error ? keptAdvice(call) : inputAdvice;
-    if (call.item) advice += `. ${itemsAdvice}`;
-    if (Number(version) === this.#host.registration.version) this.#diverge(problem, advice);
-    else this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
+    if (kept || call.item)
+      advice += `. If the items of its ${call.item ? "map" : "loop"} have moved, instead ${itemsAdvice}`;
+    if (Number(version) === this.#host.registration.version) {
+      this.#diverge(problem, advice);
+      return;
+    }
+    this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
+    for (const pattern of call.item?.patternsOf(call.path) ?? []) this.#changed.set(`${digest} ${pattern}`, call.path);
+  }
+
+  /** Precedes the start of a call. Not even a new version may repeat another item's work. */
+  checkMoved({ type, path, item, digest = "" }: Call): void {
+    for (const pattern of item?.patternsOf(path) ?? []) {
+      const other = this.#changed.get(`${digest} ${pattern}`);
+      if (!other) continue;
+      const problem = `${type} "${path}" has the input recorded for "${other}"`;
+      this.#diverge(problem, `If the items of its map have moved, ${itemsAdvice}`);
+    }
   }
 
   #diverge(problem: string, advice = callsAdvice): void {

@@ -22,7 +22,7 @@ import { maxLargeBytes } from "../values/json.js";
 import { changeOf, changeThrough } from "../values/round-trip.js";
 import { booleanSchema, type Schema } from "../values/schema.js";
 import { Block } from "./blocks.js";
-import type { Body, Call } from "./calls.js";
+import { type Body, type Call, repairCommands } from "./calls.js";
 import { runningSteps } from "./execution.js";
 import { join, mapItems, select, WorkflowFuture } from "./groups.js";
 import type { Host } from "./host.js";
@@ -226,7 +226,7 @@ export class Runner implements WorkflowRun {
     const { path } = call;
     if (call.givenUp) return workflow.rejectCall(call.givenUp.reason);
     checkSchema(workflow, path, schema);
-    checkPayload(workflow, path, options.payload);
+    checkPayload(workflow, path, options.payload, `. After a repair, ask again with ${repairCommands(call)}`);
     if (workflow.isNew(call))
       workflow.records.push({ path, question: true, prompt: promptOf(workflow, path, options, schema) });
     const fn = async (step: Step) => {

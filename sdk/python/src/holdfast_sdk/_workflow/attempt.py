@@ -13,7 +13,7 @@ from . import ending, guards, lines, values
 from .execution import Execution
 from .host import RELEASE, Halted, Host
 from .loop import MAX_ROUNDS
-from .replay import Replay, advice_for_kept
+from .replay import Replay
 from .run import WorkflowRun
 from .steps import Steps
 from .waits import Agenda, rejection_of
@@ -193,7 +193,7 @@ class Attempt:
         stored = ((call, workflow.stored_outcome(call) or {}) for call in workflow.pending.values())
         call, outcome = min(stored, key=lambda pair: pair[1]["sequence"])
         # A mismatch must not be stored, or no rollback of the deploy could replay the job.
-        self._replay.compare_arguments(call, advice_for_kept(call, outcome))
+        self._replay.compare_arguments(call, kept=True)
         self._replay.compare_outcome(call, outcome)
         self._check()
         self._host.news.set()
@@ -289,6 +289,8 @@ class Attempt:
             self._host.news.set()
         if self._cancellation_is_due():
             return
+        if any(entry["done"] for entry in status["resolved"]):
+            return  # a denial is stored already, and a rerun delivers outcomes in that order
         if status.get("timer_due"):
             await self._fire(timer)
         elif offers and not self._rejections:
@@ -319,6 +321,8 @@ class Attempt:
             if self.workflow.records and (self._writes.due or any(with_sql)):
                 await self._store([])
             await self._host.check_timeout()
+            for run in startable:
+                self._replay.check_moved(run.call)
             self._check()
             if self._cancellation_is_due():
                 return

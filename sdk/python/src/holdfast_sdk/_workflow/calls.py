@@ -3,9 +3,11 @@
 import asyncio
 import contextvars
 import hashlib
-from collections.abc import Callable
+import shlex
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from .._jobs.meter import Needs
 from .._jobs.options import StepOptions
@@ -92,6 +94,17 @@ class Call:
     def held(self) -> bool:
         """It waits until its item of a map has a slot again."""
         return self.item is not None and self.item.held
+
+    @property
+    def shell_name(self) -> str:
+        return shlex.quote(unquote(self.path))
+
+    def patterns(self) -> Iterator[str]:
+        """Yields its path for each map around it, without the index of its item in that map."""
+        item = self.item
+        while item:
+            scope, item = item.slots.scope, item.slots.outer
+            yield scope + "/" + self.path[len(scope) + 1 :].lstrip("0123456789")
 
 
 def describe(calls: list[str]) -> list[str]:

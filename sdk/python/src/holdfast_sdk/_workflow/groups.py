@@ -98,7 +98,7 @@ class Map:
     async def run(self, limit: int) -> list[Any]:
         workflow = self._workflow
         self._context = contextvars.copy_context()
-        slots = Slots(workflow.loop, limit, self._where.item, self._start)
+        slots = Slots(workflow.loop, self._where.scope, limit, self._where.item, self._start)
         workflow.maps.append(slots)
         try:
             async with self._tasks:

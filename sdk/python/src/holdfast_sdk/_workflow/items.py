@@ -65,10 +65,11 @@ def restart_timer(loop: Loop, timer: Timer, item: Item | None) -> None:
 
 class Slots:
     def __init__(
-        self, loop: Loop, limit: int, outer: Item | None, start: Callable[[Item], bool]
+        self, loop: Loop, scope: str, limit: int, outer: Item | None, start: Callable[[Item], bool]
     ) -> None:
         """`start` begins the next item, and returns false if there is none."""
         self.loop = loop
+        self.scope = scope
         self.outer = outer
         self.running: set[Item] = set()
         self.held: dict[Item, None] = {}

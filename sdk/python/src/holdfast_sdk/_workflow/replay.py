@@ -5,10 +5,8 @@ New writes take the same way as stored ones, so the first run cannot differ from
 
 import asyncio
 import math
-import shlex
 import sys
 from collections.abc import Awaitable, Callable, Collection
-from urllib.parse import unquote
 
 from .. import codes
 from .._errors import IF_UNDONE, truncate
@@ -27,19 +25,20 @@ _ARGUMENTS_ADVICE = (
     "After a deploy that changes an argument or its fields, raise the version."
     " Read settings, times and random values inside a step"
 )
-_ITEMS_ADVICE = "If the items of its map have moved, deploy code that restores their order instead"
+_ITEMS_ADVICE = "deploy code that restores their order, with any new items last"
 
 
-def advice_for_kept(call: Call, entry: Message) -> str:
+def _advice_for_kept(call: Call, entry: Message) -> str:
     """A repair or a shutdown has left an entry whose call now has other arguments."""
     if "error" in entry:  # a fallback may have replaced the call, so it must not run again
         return _ARGUMENTS_ADVICE
-    name = shlex.quote(unquote(call.path))
-    how = f"`job continue --rerun {name}`"
+    safe = "the step is safe to repeat, as a report is"
+    how = f"`job continue --rerun {call.shell_name}`"
     if call.type == "child":
+        safe = "the child is safe to repeat"
         effect = "also repeats later steps, with new idempotency keys"
-        how = f"`job continue --from {name}`, which {effect}"
-    repair = f"run the {call.type} again with `job cancel --force` and {how}"
+        how = f"`job continue --from {call.shell_name}`, which {effect}"
+    repair = f"if {safe}, run it again with `job cancel --force` and {how}"
     return f"After a deploy, raise the version. After a repair, {repair}"
 
 
@@ -65,6 +64,8 @@ class Replay:
         self._download = download
         self._without = without
         self._runtime = RUNTIME
+        self._changed: dict[tuple[str, str], str] = {}
+        """The paths of the calls that now have other arguments, by pattern and recorded digest."""
 
     async def run(self, writes: list[Message], live: bool) -> None:
         """If the workflow is `live`, the turns of the last write are new, as none follows it."""
@@ -96,10 +97,13 @@ class Replay:
     def _compare_kept_children(self) -> None:
         """The next write would spawn their new siblings, which may have taken over their inputs."""
         workflow = self.workflow
-        for call in () if workflow.replaying else workflow.unrecorded.values():
-            entry = workflow.journal.calls.get(call.path)
-            if call.type == "child" and entry and not workflow.fault:
-                self.compare_arguments(call, advice_for_kept(call, entry))
+        calls = () if workflow.replaying else workflow.unrecorded.values()
+        for call in calls:
+            if call.type == "child" and not workflow.fault:
+                self.compare_arguments(call, kept=True)
+        for call in calls:
+            if call.type == "child" and call.path not in workflow.journal.calls:
+                self.check_moved(call)
 
     def _outcome_before(self, write: Message, path: str) -> Message | None:
         """Returns None if the input has been withdrawn."""
@@ -170,16 +174,28 @@ class Replay:
         workflow.unrecorded.clear()
         self.recorded_turn = workflow.loop.turn
 
-    def compare_arguments(self, call: Call, advice: str = _ARGUMENTS_ADVICE) -> None:
-        recorded = self.workflow.journal.calls.get(call.path, {}).get("digest", "")
-        version, _, digest = recorded.partition(":")
+    def compare_arguments(self, call: Call, kept: bool = False) -> None:
+        entry = self.workflow.journal.calls.get(call.path, {})
+        version, _, digest = entry.get("digest", "").partition(":")
         if not digest or not call.digest or digest == call.digest or call.has_new_fields:
             return
         problem = f"{call.type} {call.path!r} was recorded with other arguments"
         if version == self._version:
-            self.diverge(problem, f"{advice}. {_ITEMS_ADVICE}" if call.item else advice)
+            advice = _advice_for_kept(call, entry) if kept else _ARGUMENTS_ADVICE
+            if call.item or kept:
+                group = "map" if call.item else "loop"
+                advice += f". If the items of its {group} have moved, instead {_ITEMS_ADVICE}"
+            self.diverge(problem, advice)
         else:
             self.workflow.warn(codes.REPLAY_DIVERGED, f"{problem}, by version {version}")
+            self._changed |= {(pattern, digest): call.path for pattern in call.patterns()}
+
+    def check_moved(self, call: Call) -> None:
+        """Precedes the start of a call. Not even a new version may repeat another item's work."""
+        for pattern in call.patterns():
+            if (other := self._changed.get((pattern, call.digest))) and not self.workflow.fault:
+                problem = f"{call.type} {call.path!r} has the arguments recorded for {other!r}"
+                self.diverge(problem, f"If the items of its map have moved, {_ITEMS_ADVICE}")
 
     def diverge(self, problem: str, advice: str = _CALLS_ADVICE) -> None:
         workflow = self.workflow

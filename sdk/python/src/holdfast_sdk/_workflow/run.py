@@ -274,7 +274,12 @@ class WorkflowRun:
             return
         if field := difference("payload", prompt.payload, payload, recorded):
             problem = f"question {call.path!r} was asked with another {field}"
-            advice = "deploy the code that asked it, and keep the payload the same in every replay"
+            advice = (
+                "deploy the code that asked it, and keep the payload the same in every replay."
+                " After a repair, ask again with `job cancel --force` and"
+                f" `job continue --from {call.shell_name}`,"
+                " which also repeats later steps, with new idempotency keys"
+            )
             workflow.abort(codes.STEP_CHANGED, f"{problem}: {advice}")
 
     # Timers, signals and children.
