@@ -48,12 +48,46 @@ func TestJobGet_SummarizesMaps(t *testing.T) {
 		result("a%2Fb/0/read", "1"),
 		// These are not in maps.
 		result("steps/1", "1"), result("mixed/0/read", "1"), result("mixed/last/read", "1"), result("7/read", "1"))
-	d.shows(t, "job get p", `^id p status .* map import/docs: 2 done, 1 unfinished, 1 failed map a/b: 1 done error `)
+	d.shows(t, "job get p", `^id p status .* map import/docs: 2 done or in progress, 1 unfinished, 1 failed map a/b: 1 done or in progress error `)
 
 	for i := range 11 {
 		d.record("p", result(journal.Path(fmt.Sprintf("batch %d/0/read", i)), "1"))
 	}
 	d.shows(t, "job get p", `map import/docs: .* map and 3 more error `)
+}
+
+func TestJobGet_MapOfAFinishedJob(t *testing.T) {
+	for want, output := range map[string]registry.ProcessAwaitOutput{
+		"1 done, 1 handled":           {Kind: registry.OutputSuccess, Value: registry.JSON("1")},
+		"1 done, 1 failed":            journal.Failed("down", "no route"),
+		"1 done or cut off, 1 failed": journal.Failed(registry.FailureAttemptTimeout, "too slow"),
+	} {
+		d := newDesk(t)
+		d.retryingWorkflow("p", result("docs/0/read", "1"), failedStep("docs/1/read"))
+		lease := d.claim("p", "worker")
+		if _, err := d.CompleteProcess(t.Context(), "p", output, lease.Fence()); err != nil {
+			t.Fatal(err)
+		}
+		d.sees("job get p", "map docs: "+want)
+	}
+}
+
+func TestJobGet_PointsToTheFailedChild(t *testing.T) {
+	d := newDesk(t)
+	d.job("kid")
+	d.job("p", journal.Entry{Kind: journal.KindFailure, Path: "ship", Child: "kid", Error: &journal.Error{Message: "no route"}})
+	d.failAtSteps("p", "ship")
+	d.shows(t, "job get p", `traceback .* job get kid$`)
+}
+
+func TestJobGet_DivergedWorkflowDefersToItsError(t *testing.T) {
+	d := newDesk(t)
+	d.retryingWorkflow("p")
+	lease := registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: d.claim("p", "worker").LeaseToken}
+	if err := d.ReleaseForRetry(t.Context(), lease, registry.Retry{Failure: &registry.RunFailure{Code: "replay_diverged"}}); err != nil {
+		t.Fatal(err)
+	}
+	d.sees("job get p", "what to do if the error says what to do")
 }
 
 func TestJobGet_ItemsWithWaits(t *testing.T) {

@@ -92,12 +92,15 @@ func TestJobContinue_Plan(t *testing.T) {
 		d.record("p", result(journal.Path(fmt.Sprint("read ", i)), "1"))
 	}
 	d.failAtSteps("p")
-	d.sees("job continue p --dry-run", "keeps 150 calls")
+	d.shows(t, "job continue p --dry-run", `keeps 150 calls, and 0 failures keeps the idempotency keys$`)
 	d.sees("job restart p --dry-run", "discards 150 calls (0 failed, 150 succeeded)", "read 99 and 50 more")
 
 	questions := []registry.ReopenedQuestion{{Name: "refund\x1b", Approvers: []string{"ada", "bob"}}, {Name: "ship"}}
-	d.server = otherPlan{Server: d, plan: &registry.ContinuePlan{Reopened: 2, Questions: questions}}
-	d.sees("job continue p --dry-run", "reopens 2 questions: refund (approvers: ada, bob), ship (approvers: not restricted)")
+	d.server = otherPlan{Server: d, plan: &registry.ContinuePlan{Discarded: 2, Reopened: 2, Questions: questions}}
+	d.sees("job continue p --dry-run", "(0 failed, 0 succeeded, 2 open)", "reopens 2 questions: refund (approvers: ada, bob), ship (approvers: not restricted)")
+
+	d.server = otherPlan{Server: d, err: registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown field 5")}
+	d.shows(t, "job continue p --rerun pay --dry-run", `cannot use --rerun: unknown field 5`)
 
 	d.server = otherPlan{Server: d} // like a node of 0.5.0
 	d.shows(t, "job continue p --dry-run", `read 99 and perhaps more it would be ready immediately$`)

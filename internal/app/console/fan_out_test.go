@@ -34,12 +34,13 @@ func testMapItems(t *testing.T, s *site, b *browser) {
 		journal.Entry{Kind: journal.KindResult, Path: "pages/0"}) // a numbered step is no item
 	b.open("process?id=album")
 	b.outlined("album .photos .pages ..0")
-	b.see("2 done, 1 failed, 1 unfinished")
+	b.see("2 done or in progress, 1 failed, 1 unfinished")
 	b.toggleFailureFilter()
 	b.outlined("album .photos ..2 .pages ..0")
 	b.see("<b>too dark")
 	b.toggleFailureFilter()
 	b.outlined("album .photos ..0 ..1 ..2 ..10 .pages ..0")
+	b.await("no row has the note 1 row", `![...document.querySelectorAll('.name small')].some((note) => note.textContent === '1 row')`)
 	b.clickRow("2, item, failed")
 	b.click("resize")
 	b.selected("resize, step, failed")
@@ -49,6 +50,25 @@ func testMapItems(t *testing.T, s *site, b *browser) {
 	b.click("Unfold all")
 	b.hear("treeitem", "wait, timer")
 	b.picture()
+
+	_, err := s.AppendEvent(t.Context(), "album", registry.ForcedCancelRequest("album", nil), nil)
+	check(t, err)
+	b.see("2 done or cut off, 1 failed")
+	b.await("the bar does not look complete", `!document.querySelector('.meter .done')`)
+}
+
+func testHandledItems(t *testing.T, s *site, b *browser) {
+	s.submit(t, "billing", "billing")
+	record(t, s, "billing",
+		journal.Entry{Kind: journal.KindResult, Path: "orders/0/card"},
+		journal.Entry{Kind: journal.KindFailure, Path: "orders/1/card", Error: &journal.Error{Message: "declined"}})
+	claim := s.next(t, "billing")
+	_, err := s.CompleteProcess(t.Context(), "billing", registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}, claim.Lease.Fence())
+	check(t, err)
+	b.open("process?id=billing")
+	b.see("1 done, 1 handled")
+	b.toggleFailureFilter()
+	b.outlined("billing .orders ..1")
 }
 
 func testLargeMap(t *testing.T, s *site, b *browser) {
@@ -67,14 +87,14 @@ func testLargeMap(t *testing.T, s *site, b *browser) {
 		s.batch(t, chunk)
 	}
 	b.open("process?id=crawl")
-	b.see("9,997 done, 3 failed")
+	b.see("9,997 done or in progress, 3 failed")
 	b.toggleFailureFilter()
 	b.outlined("crawl .pages ..7 ..4007 ..8007")
 	b.toggleFailureFilter()
 	b.see("10,002 rows")
 	b.focus("[role=tree]")
 	b.press(kb.End)
-	b.selected("9999, item, completed")
+	b.selected("9999, item, started")
 	b.await("few rows are in the document", `document.querySelectorAll('[role=treeitem]').length < 40`)
 }
 

@@ -90,7 +90,7 @@ func testRepairOfAMap(t *testing.T, s *site, b *browser) {
 	fixed.Store(true)
 	b.fill("way", "continue")
 	b.see("Discards 3 failures, keeps 198 results.", "It keeps its ID and its idempotency keys.")
-	b.offers("dialog .warnings p, dialog legend", "")
+	b.offers("dialog .warnings p, dialog .reminder, dialog legend", "")
 	b.fill("reason", "the parser is fixed")
 	b.click("Continue job")
 	b.see("Repaired")
@@ -165,6 +165,7 @@ func testRerun(t *testing.T, s *site, b *browser) {
 	b.fill("reason", "the bank is open")
 	b.click("Continue job")
 	b.see("still unpaid: [ben *]")
+	t.Run("rejected in a small window", func(t *testing.T) { testRejectedRepair(b.in(t)) })
 
 	b.open("processes?status=failed&kind=payroll")
 	b.click("Continue")
@@ -177,6 +178,28 @@ func testRerun(t *testing.T, s *site, b *browser) {
 	b.see("Bulk operation 1")
 	b.open("process?id=may")
 	b.see("still unpaid: []")
+}
+
+func testRejectedRepair(b *browser) {
+	b.size(800, 450)
+	defer b.size(1280, 900)
+	uncovered := func(name string) {
+		b.await(name+" is in view", fmt.Sprintf(`(() => {
+			const field = document.querySelector('dialog [name=%s]')
+			const { left, bottom } = field.getBoundingClientRect()
+			return document.elementFromPoint(left + 8, bottom - 2) === field
+		})()`, name))
+	}
+	b.click("Repair")
+	b.see("Tick the handled failures that should run again")
+	b.picture()
+	uncovered("failure-1")
+	for _, name := range []string{"once", "rerun"} {
+		b.focus("dialog [name=" + name + "]")
+		uncovered(name)
+	}
+	b.press("pay ben")
+	b.see("Runs again: pay ben.")
 }
 
 func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
@@ -192,6 +215,7 @@ func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
 	b.open("process?id=renewal-1")
 	b.click("Repair")
 	b.see("It keeps its delay, and is ready in 30 days.")
+	b.offers("dialog .warnings p, dialog .reminder", "")
 	b.open("process?id=renewal-2")
 	b.repairBy("copy")
 	b.fill("reason", "it is needed")

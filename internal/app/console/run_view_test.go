@@ -42,6 +42,7 @@ func TestTheRunView(t *testing.T) {
 		{"long waits are shortened", testTimeAxis},
 		{"a long journal is read to its end, and drawn in part", testLongJournal},
 		{"a map counts its items, and lists them in order", testMapItems},
+		{"a completed job has handled its failed items", testHandledItems},
 		{"a large map is drawn in part", testLargeMap},
 		{"progress with a total is a bar", testProgressBar},
 		{"children are read as they come into view", testManyChildren},

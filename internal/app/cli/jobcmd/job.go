@@ -61,7 +61,8 @@ usage and budgets, and its output once it has finished. Of a large input or resu
 the size, the hash and the command that prints it.
 
 For a workflow or a {job} with an error, it also reads the journal, except with --output json. It
-counts the items of each map by the calls that they have recorded, and ends with the error's traceback.
+counts the items of each outermost map by the calls that they have recorded, and ends with the
+error's traceback.
 
 ` + statusHelp,
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",

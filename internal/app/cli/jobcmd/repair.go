@@ -27,7 +27,8 @@ if this terminal is closed: see "holdfast bulk". Preview it with --dry-run first
 const withPlan = `
 
 With an ID and without --output json, it prints its plan on stderr: which calls are discarded and
-kept, and whether the idempotency keys change. --dry-run prints only the plan, with more names.`
+kept, and whether the idempotency keys change. --dry-run changes nothing, and prints a longer
+preview on stdout.`
 
 func (g *group) jobContinue(n cmdline.Subject) *cobra.Command {
 	cmd := &cobra.Command{
@@ -69,7 +70,15 @@ as a report.` + withPlan + withFilters,
 			spec.Rerun = &registry.Rerun{Names: *names}
 		}
 	}
-	return g.continues(n, cmd, spec)
+	run := g.continues(n, cmd, spec).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		err := run(cmd, args)
+		if spec.Rerun != nil && registry.CodeOf(err) == registry.CodeUnsupported { // an older node names only a field number
+			return fmt.Errorf("cannot use --rerun: %w", err)
+		}
+		return err
+	}
+	return cmd
 }
 
 func (g *group) jobRestart(n cmdline.Subject) *cobra.Command {

@@ -66,7 +66,11 @@ func planLines(p *registry.ContinuePlan, maxNames int) []string {
 	}
 	discarded := "discards " + ui.Count(int(p.Discarded), "call")
 	if p.Discarded > 0 {
-		discarded += fmt.Sprintf(" (%d failed, %d succeeded): %s", p.DiscardedFailures, p.DiscardedFinished, ui.List(p.DiscardedNames, p.Discarded, maxNames))
+		discarded += fmt.Sprintf(" (%d failed, %d succeeded", p.DiscardedFailures, p.DiscardedFinished)
+		if open := p.Discarded - p.DiscardedFailures - p.DiscardedFinished; open > 0 {
+			discarded += fmt.Sprintf(", %d open", open)
+		}
+		discarded += "): " + ui.List(p.DiscardedNames, p.Discarded, maxNames)
 	}
 	kept := "keeps " + ui.Count(int(p.Kept), "call") + ", and " + ui.Count(int(p.KeptFailures), "failure")
 	if p.KeptFailures > 0 {
@@ -85,7 +89,9 @@ func planLines(p *registry.ContinuePlan, maxNames int) []string {
 		lines = append(lines, "reopens "+ui.Count(int(p.Reopened), "question")+": "+ui.List(questions, p.Reopened, maxNames))
 	}
 	for _, warning := range p.Warnings {
-		lines = append(lines, "warning: "+warning)
+		if warning != "Nothing is discarded." { // the first line says so
+			lines = append(lines, "warning: "+warning)
+		}
 	}
 	return lines
 }

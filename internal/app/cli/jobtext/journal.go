@@ -27,8 +27,12 @@ func (p Printer) Details(ctx context.Context, s remote.Server, r registry.Proces
 		}
 		mapRows(t, &r, entries)
 		p.recordRows(t, r, entries)
-		if e := currentErrorEntry(&r, entries); e != nil && hasTraceback(e) {
+		switch e := currentErrorEntry(&r, entries); {
+		case e == nil:
+		case hasTraceback(e):
 			TracebackLines(t, "traceback", new(e.Describe()))
+		case e.Child != "":
+			t.Row("traceback", "the error is a child's: "+p.Term.Program+" job get "+rules.ShellOperand(e.Child))
 		}
 	})
 }

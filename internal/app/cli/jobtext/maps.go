@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -20,6 +21,26 @@ const (
 )
 
 var itemStates = [...]string{"done", statusUnfinished, "interrupted", "failed"}
+
+// cutOffCodes are the failures that end a job while its steps may be running.
+var cutOffCodes = []string{
+	registry.FailureTimeout, registry.FailureAttemptTimeout, rules.FailureWorkflowTimeout,
+	registry.FailureLeaseExpired, registry.FailureHolderDied, registry.FailureOutcomeUnknown,
+}
+
+// itemLabels names the states in this job. A step in flight has no entry yet, so its item looks done.
+func itemLabels(r *registry.ProcessRecord) [len(itemStates)]string {
+	labels := itemStates
+	switch state := r.Status.State; {
+	case state == registry.StateCompleted:
+		labels[itemFailed] = "handled"
+	case !state.Terminal() && r.Runs.Parked == nil:
+		labels[itemDone] = "done or in progress"
+	case state.Terminal() && (state != registry.StateFailed || slices.Contains(cutOffCodes, rules.FailureCode(r))):
+		labels[itemDone] = "done or cut off"
+	}
+	return labels
+}
 
 type mapSummary struct {
 	name   string
@@ -36,7 +57,7 @@ func mapRows(t *ui.Table, r *registry.ProcessRecord, entries []*journal.Entry) {
 		var parts []string
 		for state, count := range summary.counts {
 			if count > 0 {
-				parts = append(parts, fmt.Sprint(count, " ", itemStates[state]))
+				parts = append(parts, fmt.Sprint(count, " ", itemLabels(r)[state]))
 			}
 		}
 		t.Row("map", ui.Shorten(summary.name, ui.MaxNameBytes)+": "+strings.Join(parts, ", "))

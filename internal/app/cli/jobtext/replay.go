@@ -84,7 +84,11 @@ func (p Printer) replayAdvice(r *registry.ProcessRecord) string {
 	case r.Status.State.Terminal():
 		return "" // the code may be that of a child
 	case code == rules.FailureReplayDiverged && rules.Strict(r):
-		return "after a deploy, raise the handler's version and branch on it, or roll back, and the job recovers by itself. " +
+		lead := "after a deploy"
+		if r.Runs.Workflow != "" {
+			lead = "if the error says what to do, follow that first. Otherwise, " + lead
+		}
+		return lead + ", raise the handler's version and branch on it, or roll back, and the job recovers by itself. " +
 			"To let it take the new path, which may repeat or skip effects, run " + p.command("release --lenient", r) +
 			". A job that has undone its work needs " + p.command("cancel --force", r) + " and " + p.command("restart", r) + " instead"
 	case code == rules.FailureReplayRestarted:

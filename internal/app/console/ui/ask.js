@@ -46,7 +46,7 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
     update(warned, answer.warnings?.map((warning) => warning && h('p', {}, h('b', {}, 'Warning: '), warning)))
     update(problem)
     update(send, answer.button ?? button)
-    reminder.hidden = !warned.hasChildNodes()
+    reminder.hidden = warned.childElementCount === 0
     send.disabled = Boolean(answer.error)
   }
   if (typeof text !== 'string') schedulePreview(0)

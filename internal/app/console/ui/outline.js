@@ -42,6 +42,9 @@ export const inProgress = (state) => ['running', 'waiting', 'retrying'].includes
  */
 export const hasError = (item) => item.level > 1 && item.type !== 'item' && (['failed', 'retrying'].includes(item.state) || item.spans.some((span) => span.kind === 'failed'))
 
+/** @type {(map?: Item) => boolean} */
+export const hasFailedItems = (map) => Boolean(map?.counts?.failed || map?.counts?.handled)
+
 const decisions = new Map([['true', 'approved'], ['false', 'rejected']])
 
 /** @type {(question: Row) => string | undefined} */
@@ -90,7 +93,7 @@ export function outline(run, now) {
       if (own && record) [history, inside, innerEnd] = [own, own.root, record.ended_at_ms]
     }
     item.inner = [...inside.inner.values()].map((inner) => itemOf(inner, history, innerEnd, level + 1)).sort((a, b) => a.from - b.from)
-    if (!job && isMap(item)) summarizeMap(item, run.records.get(history.id)?.status.state === 'completed')
+    if (!job && isMap(item)) summarizeMap(item, run.records.get(history.id))
     for (const [i, inner] of item.inner.entries()) {
       inner.parent = item
       inner.position = i + 1
@@ -139,25 +142,41 @@ function unsuccessfulCalls(scope) {
   })
 }
 
+/** These failures end a job while its steps may be running. */
+const cutOffCodes = ['timeout', 'attempt_timeout', 'workflow_timeout', 'lease_expired', 'holder_died', 'outcome_unknown']
+
+/**
+ * Returns the state of an item whose recorded calls have succeeded. A step in flight has no entry yet.
+ * @param {ProcessRecord} record
+ */
+function successState({ status, runs }) {
+  if (status.state === 'running') return runs?.parked ? 'done' : 'started'
+  const ownError = status.state === 'failed' && !cutOffCodes.includes(status.await_output.code)
+  return ownError || status.state === 'completed' ? 'done' : 'stopped'
+}
+
 /**
  * Orders the items of a map by index, gives each a state, and counts them.
  * @param {Item} map
- * @param {boolean} jobCompleted Calls that such a job has left open count as done.
+ * @param {ProcessRecord} [record]
  */
-function summarizeMap(map, jobCompleted) {
+function summarizeMap(map, record) {
+  const jobCompleted = record?.status.state === 'completed' // the calls that it has left open count as done
+  const success = record ? successState(record) : 'started'
   map.type = 'map'
-  map.counts = { done: 0, failed: 0, interrupted: 0, unfinished: 0 }
+  map.counts = { [success]: 0, failed: 0, handled: 0, interrupted: 0, unfinished: 0 }
   map.inner.sort((a, b) => Number(a.row.name) - Number(b.row.name))
   for (const item of map.inner) {
     const calls = unsuccessfulCalls(item.row)
     item.type = 'item'
     item.cause = calls.findLast((row) => row.state === 'failed')
     let state = 'unfinished'
-    if (item.cause) state = 'failed'
-    else if (jobCompleted || calls.length === 0) state = 'done'
-    else if (calls.some((row) => row.state === 'interrupted') && !jobCompleted) state = 'interrupted'
+    if (item.cause) state = jobCompleted ? 'handled' : 'failed'
+    else if (jobCompleted || calls.length === 0) state = success
+    else if (calls.some((row) => row.state === 'interrupted')) state = 'interrupted'
     map.counts[state]++
-    item.state = state === 'done' ? 'completed' : item.state || state // one that is running stays so
+    if (state === success) item.state = state === 'done' ? 'completed' : 'started'
+    else item.state ||= state // one that is running stays so
   }
 }
 

@@ -14,8 +14,11 @@ import { number } from './words.js'
 export const meter = (counts) => h('span', { class: 'meter', 'aria-hidden': 'true' },
   Object.entries(counts).map(([state, n]) => n > 0 && h('span', { class: state, style: { 'flex-grow': String(n) } })))
 
+/** @type {Record<string, string>} */
+const labels = { started: 'done or in progress', stopped: 'done or cut off' }
+
 /** @type {(counts: Counts) => string} */
-export const countsText = (counts) => Object.entries(counts).filter(([, n]) => n > 0).map(([state, n]) => `${number(n)} ${state}`).join(', ')
+export const countsText = (counts) => Object.entries(counts).filter(([, n]) => n > 0).map(([state, n]) => `${number(n)} ${labels[state] ?? state}`).join(', ')
 
 /**
  * Returns a bar for a progress report that has the numbers `done` and `total`, and false for any other.

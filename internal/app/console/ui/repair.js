@@ -111,7 +111,7 @@ async function previewContinue(history, values) {
     due > 0 && `It keeps its delay, and is ready ${within(due, now())}.`,
   ]
   const warnings = [
-    ...plan?.warnings ?? [],
+    ...plan?.warnings?.filter((/** @type {string} */ text) => text !== 'Nothing is discarded.') ?? [], // the first line says so
     !plan && ['from', 'restart'].includes(values.way) && 'Finished steps run again with new idempotency keys, so their effects may happen twice.',
     ancestor && `${short(ancestor)} has proceeded without it and may have done the work another way.`,
   ]
@@ -179,7 +179,12 @@ export function repair(record, history) {
     title: `Repair ${short(record.id)}?`,
     async text(values) {
       if (values.way === 'copy') return { ...previewCopy(record), button: `Retry ${noun(record)}` }
-      return { ...await previewContinue(history, values), button: `${values.way === 'restart' ? 'Restart' : 'Continue'} ${noun(record)}` }
+      const preview = await previewContinue(history, values).catch((error) => {
+        // The cluster names --rerun far into a long rejection, where it may be out of view.
+        const canTick = reruns.querySelector('fieldset') && !rerunOf(values) && error.message.includes('--rerun')
+        throw canTick ? new Error(`Tick the handled failures that should run again, unless later calls have undone or replaced their work. ${error.message}`) : error
+      })
+      return { ...preview, button: `${values.way === 'restart' ? 'Restart' : 'Continue'} ${noun(record)}` }
     },
     button: `Repair ${noun(record)}`,
     choices: [

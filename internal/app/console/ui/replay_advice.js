@@ -60,9 +60,10 @@ export function replayAdvice(record, history) {
   const remedies = output
     ? [['This job runs at most once, so it is not retried. Deploy code that makes the recorded calls, then run ', command('continue --include-once')]]
     : [
+        record.runs?.workflow && 'If the error says what to do, follow that first.',
         'Raise the handler’s version and branch on the job’s version, so that this job makes its recorded calls, or roll back. The job then recovers by itself.',
         ['Or let it take the new path, which may repeat or skip effects: ', command('release --lenient')],
         ['If it has undone its work, as with a refund, instead run ', command('cancel --force'), ' and then ', command('restart')],
       ]
-  return advice('The replay has diverged', bothCalls(message), remedies.map((remedy) => h('p', {}, remedy)))
+  return advice('The replay has diverged', bothCalls(message), remedies.map((remedy) => remedy && h('p', {}, remedy)))
 }

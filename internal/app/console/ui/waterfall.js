@@ -6,7 +6,7 @@ import { now } from './api.js'
 import { go, refresh } from './app.js'
 import { h, update } from './dom.js'
 import { processAddress } from './links.js'
-import { flatten, hasError, inProgress, outline } from './outline.js'
+import { flatten, hasError, hasFailedItems, inProgress, outline } from './outline.js'
 import { countsText, meter } from './progress.js'
 import { displayName, Reading, rowDetails } from './row_details.js'
 import { Run } from './run.js'
@@ -86,7 +86,7 @@ export class Waterfall {
    * The item with the selected row always stays, since a link can lead to any row.
    * @param {Item} item
    */
-  isFilteredOut = (item) => this.failedOnly && Boolean(item.parent?.counts?.failed) && !item.cause && !`${this.selected}/`.startsWith(`${addressOf(item)}/`)
+  isFilteredOut = (item) => this.failedOnly && hasFailedItems(item.parent) && !item.cause && !`${this.selected}/`.startsWith(`${addressOf(item)}/`)
 
   /** @param {number} spare */
   inView(spare) {
@@ -233,7 +233,7 @@ export class Waterfall {
         h('p', { role: 'status', class: this.problem && 'alarm' }, this.problem || loading && `Loading events, ${number(loading.events.length)} so far…`),
         axis.canShorten && this.hasSteps() && option('shorten', 'Shorten long waits'),
         (this.zoom || items.length > rowsInView) && option('zoom', 'Zoom to the rows in view'),
-        items.some((item) => item.counts?.failed) && option('failedOnly', 'Only failed items'),
+        items.some(hasFailedItems) && option('failedOnly', 'Only failed items'),
         items[0].errorInside && h('button', { type: 'button', class: 'quiet', 'data-key': 'error', onclick: () => this.nextError() }, 'Next error'),
         items.some((item) => item.level > 1 && item.inner.length > 0) && h('button', { type: 'button', class: 'quiet', 'data-key': 'fold', onclick: () => this.foldAll() }, this.folded ? 'Unfold all' : 'Fold all')),
       h('div', { class: 'frame' },
@@ -366,7 +366,7 @@ export class Waterfall {
   toggleOption(name) {
     this[name] = !this[name]
     if (name === 'failedOnly') {
-      for (const map of this.items.filter((item) => item.counts?.failed)) this.opened.set(map.row.key, true)
+      for (const map of this.items.filter(hasFailedItems)) this.opened.set(map.row.key, true)
     }
     this.arrange()
   }
@@ -427,7 +427,7 @@ function noteOf({ row, type, state, record, inner, errorInside, level, counts, c
   const attempts = row.events.filter(({ line }) => line.kind === 'retry' && line.error).length + (state === 'retrying' ? 0 : 1)
   if (record) return level > 1 ? `child ${short(record.identity.kind)}` : short(record.identity.kind)
   if (state === 'approved' || state === 'rejected') return state
-  if (inner.length > 0 && !open && (errorInside || type !== 'question')) return `${count(inner.length, 'row')}${errorInside ? ', with errors' : ''}`
+  if (inner.length > 0 && !open && (errorInside || inner.length > 1 && type !== 'question')) return `${count(inner.length, 'row')}${errorInside ? ', with errors' : ''}`
   if (row.events.some(({ line }) => line.kind === 'result' && line.traceback)) return 'handled an error'
   if (attempts > 1) return count(attempts, 'attempt')
   return ['step', 'scope', 'item', row.name].includes(type) ? '' : type
