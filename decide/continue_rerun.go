@@ -22,9 +22,10 @@ func rerunRefusal(j *journal.Plan) *lifeRefusal {
 	case problem.ActedOn != "":
 		refusal.advice = fmt.Sprintf("has already acted on the outcome of %q, so --rerun cannot repeat it. Use --from %s"+repeatsFrom,
 			problem.ActedOn, rules.ShellWord(problem.ActedOn))
-	case problem.Overdue != "":
-		refusal.advice = fmt.Sprintf("has the overdue timer %q, which would win a race against a call that runs again. "+
-			"To start the timer over, add --rerun %s or a pattern for all such timers", problem.Overdue, rules.ShellWord(problem.Overdue))
+	case len(problem.Overdue) > 0:
+		refusal.advice = fmt.Sprintf("has overdue timers: %s. Such a timer wins if it is in a race with a call that runs again. "+
+			"If none is, add --from %s to keep the timers. Otherwise, add --rerun %s or a pattern to start them over, which also reopens any race that they have won",
+			rules.QuoteNames(problem.Overdue), journal.FromEnd, rules.ShellWord(problem.Overdue[0]))
 	default:
 		refusal.advice = fmt.Sprintf("would reopen %q, which the workflow had given up and may have replaced with other calls. "+
 			"A step could now succeed, and a wait would start over and take a late signal. "+
@@ -47,6 +48,6 @@ func (p *plan) checkRerunAge(j *journal.Plan) *lifeRefusal {
 		return nil
 	}
 	advice := fmt.Sprintf("would repeat %q, which finished over %v hours ago. A SQL step commits again once the relay's --step-grace has passed. "+
-		"If it is another step, or a second run is safe, use --include-once", step, rules.DefaultStepGrace.Hours())
+		"If it is another step, or a second run is safe, use --include-once, which also lets at-most-once steps run again", step, rules.DefaultStepGrace.Hours())
 	return &lifeRefusal{reason: refusedOnce, advice: advice}
 }

@@ -3,6 +3,8 @@ package journal
 import (
 	"slices"
 	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file plans a continue that runs the named calls of a workflow again. Spec 17.5.
@@ -16,12 +18,13 @@ type RerunProblem struct {
 	ActedOn string
 	// Reopened is a given-up call, or a timeout, that would start over without being named.
 	Reopened string
-	// Overdue is a timer that would win its race against a call that runs again.
-	Overdue string
+	// Overdue has the timers that would win any race against a call that runs again.
+	Overdue []string
 }
 
 // rerun is like [FromEnd], but also withdraws the outcomes that match the names, and keeps all others.
-func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
+func (p workflowPlan) rerun(how registry.Continuation, v verdict) *RerunProblem {
+	names := how.Rerun.Names
 	matches := make([][]*plannedEvent, len(names))
 	for i, name := range names {
 		matches[i] = p.matching(name)
@@ -51,7 +54,7 @@ func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 	}
 	timers := p.racingTimers()
 	for i, name := range names {
-		switch restarted := restartTimers(timers, name, outcomes); {
+		switch restarted := p.restartTimers(timers, name, outcomes); {
 		case restarted:
 		case len(matches[i]) == 0:
 			return &RerunProblem{Unmatched: name}
@@ -59,8 +62,8 @@ func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 			return &RerunProblem{ActedOn: matches[i][0].label()}
 		}
 	}
-	if overdue := p.overdueTimers(); len(overdue) > 0 {
-		return &RerunProblem{Overdue: overdue[0]}
+	if overdue := p.overdueTimers(); len(overdue) > 0 && how.From != FromEnd {
+		return &RerunProblem{Overdue: overdue}
 	}
 	p.markLateChildren(v, outcomes)
 	return p.findReopened(v)

@@ -34,7 +34,7 @@ func TestRerun_Discards(t *testing.T) {
 		"a named timeout":              {"a work.timeout/*", first + "spawn c; -fired work.timeout/t; -turns work.timeout/t"},
 		"no loser before the cut":      {"a*", "result x; turns x; interrupted a1 1; " + cut + "-turns"},
 		"an expired question":          {"q", "question q; -result q/send; -closing unanswered; -expired q; turns q"},
-		"the timers of a race":         {"m/*", "timer m/0/t; -timer m/1/t; turns; -failure m/1/a; turns m/1/a"},
+		"the timers of a race":         {"m/* m/1/t", "timer m/0/t; -timer m/1/t; timer m/1/later; turns; -failure m/1/a; turns m/1/a"},
 		"a name with a slash":          {"a/b", "-failure a%2Fb; turns a%2Fb"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestRerun_Problems(t *testing.T) {
 		"a step that lost":          {"a", failed + "result r; turns r; interrupted b 2", RerunProblem{Reopened: "b"}},
 	} {
 		got := planOf(t, endedWorkflow(""), rerunOf(c.names), workflowEntries(c.journal)...).RerunProblem
-		if got == nil || *got != c.want {
+		if got == nil || !reflect.DeepEqual(*got, c.want) {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
@@ -81,12 +81,14 @@ func TestContinue_WarnsOfOverdueTimers(t *testing.T) {
 		"timer t; fired t; turns t; !failure a; turns a": false,
 		"!failure a; turns a; timer t; turns":            false,
 		"timer m/0/t; !failure m/1/a; turns m/1/a":       false,
+		"!failure a; timer t; turns a":                   true,
+		"!failure a; timer t; fired t; turns a; turns t": false,
 		"timer t; failure a; turns a":                    false,
 	} {
 		entries, verdict, _ := markedJournal(text)
 		p := planOf(t, endedWorkflow("", verdict...), registry.Continuation{}, entries...)
 		p.nowMs = 1
-		if warnings := p.Summary().Warnings; strings.Contains(fmt.Sprint(warnings), "Overdue") != want {
+		if warnings := p.Summary().Warnings; strings.Contains(fmt.Sprint(warnings), "overdue") != want {
 			t.Errorf("%s: got %q", text, warnings)
 		}
 	}
@@ -138,6 +140,7 @@ func TestSummary_CountsAndWarnings(t *testing.T) {
 		"a finished step":     {rerunOf("c r"), loop, "[c r] 1 1 1 [b]", []string{`failure of "c"`, "old idempotency keys"}},
 		"from":                {registry.Continuation{From: "b"}, loop, "[b c r] 1 2 1 []", []string{`may happen twice: "r".`}},
 		"waits that recur":    {registry.Continuation{From: FromEnd}, waits, "[a] 0 1 3 []", nil},
+		"a fired timer":       {rerunOf("a t"), "timer t; failure a; turns a; fired t; turns t", "[t a] 1 1 0 []", []string{`win their races: "t".`}},
 		"a kept answer":       {rerunOf("a"), waits, "[a] 0 1 3 []", []string{"Calls followed", `what they were about: "q".`}},
 		"restart":             {registry.Continuation{Restart: true}, waits, "[a c s q] 3 1 0 []", []string{`may happen twice: "c".`}},
 	} {

@@ -150,9 +150,12 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 			"If that has undone its work, the job needs a restart.", p.obstacle.String()))
 	}
 	if overdue := p.overdueTimers(); len(overdue) > 0 && p.workflow {
-		warnings = append(warnings, "Overdue timers will win any race against the calls that run again. "+
-			"To start them over, name them in --rerun: "+rules.QuoteNames(overdue)+".")
+		warnings = append(warnings, "If a call that runs again is in a race with an overdue timer, the timer wins. "+
+			"To start such a timer over, name it in --rerun: "+rules.QuoteNames(overdue)+".")
 	}
+	warn("Timers that had fired start over, so a late signal or result may now win their races", func(c *plannedCall) bool {
+		return c.discarded && c.latest.matched && c.latest.Entry.Kind == KindFired
+	})
 	if p.NewKeys {
 		warn("Finished steps or spawned children can run again with new idempotency keys, so their effects may happen twice", (*plannedCall).repeatsEffect)
 	} else if p.workflow {

@@ -10,40 +10,54 @@ import "strings"
 func (p *Plan) racingTimers() (timers []*plannedEvent) {
 	outcomes := p.latestOutcomes()
 	open := make(map[Path][]*plannedEvent)
-	for i := range p.events {
-		switch event, e := &p.events[i], p.events[i].Entry; {
-		case e.Kind == KindTimer && !event.discarded:
-			open[e.Path.Parent()] = append(open[e.Path.Parent()], event)
-		case event.discarded && (e.Kind == KindFailure || e.Kind == KindExpired):
-			for scope := e.Path; scope != ""; {
-				scope = scope.Parent()
-				for _, timer := range open[scope] {
-					if end := outcomes[timer.Entry.Path]; end == nil || end.Sequence > event.Sequence {
-						timers = append(timers, timer)
-					}
+	addOpenAt := func(sequence uint64, failure *plannedEvent) {
+		if !failure.discarded || failure.Entry.Kind != KindFailure && failure.Entry.Kind != KindExpired {
+			return
+		}
+		for scope := failure.Entry.Path; scope != ""; {
+			scope = scope.Parent()
+			for _, timer := range open[scope] {
+				if end := outcomes[timer.Entry.Path]; end == nil || end.Sequence > sequence {
+					timers = append(timers, timer)
 				}
-				delete(open, scope)
+			}
+			delete(open, scope)
+		}
+	}
+	for i := range p.events {
+		event, e := &p.events[i], p.events[i].Entry
+		if e.Kind == KindTimer && !event.discarded {
+			open[e.Path.Parent()] = append(open[e.Path.Parent()], event)
+		}
+		addOpenAt(event.Sequence, event)
+		// A failure that an earlier rerun has kept is stored before its timer, and listed after it.
+		for _, path := range e.Inputs {
+			if outcome := outcomes[path]; outcome != nil && outcome.Sequence < event.Sequence {
+				addOpenAt(event.Sequence, outcome)
 			}
 		}
 	}
 	return timers
 }
 
+func (p *Plan) isOverdue(timer *plannedEvent) bool { return timer.Entry.DueMs() < p.nowMs }
+
 // overdueTimers returns the names of the racing timers that would fire at once.
 func (p *Plan) overdueTimers() (names []string) {
 	for _, timer := range p.racingTimers() {
-		if timer.Entry.DueMs() < p.nowMs {
+		if p.isOverdue(timer) {
 			names = append(names, timer.label())
 		}
 	}
 	return names
 }
 
-// restartTimers discards the timers that match a name, and reports whether there were any.
-func restartTimers(timers []*plannedEvent, name string, outcomes map[Path]*plannedEvent) (found bool) {
+// restartTimers discards the timers that have a name, and the overdue ones that match it. It reports
+// whether there were any.
+func (p *Plan) restartTimers(timers []*plannedEvent, name string, outcomes map[Path]*plannedEvent) (found bool) {
 	parts := strings.Split(name, "*")
 	for _, timer := range timers {
-		if !matchesParts(timer.label(), parts) {
+		if !matchesParts(timer.label(), parts) || len(parts) > 1 && !p.isOverdue(timer) {
 			continue
 		}
 		found = true

@@ -247,6 +247,17 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.must(x.continueJob(rerun("ship", "dead*")))
 		x.completes("0")
 	})
+	inBubble(t, "overdue_timer_is_kept", func(x *fixture) {
+		x.start(sequence(race(batch(ship, receive("paid")), sleep("deadline", time.Minute)), bug(errPartial)))
+		x.fails("some_are_down")
+		x.repaired.Store(true)
+		time.Sleep(time.Hour)
+		how := rerun("ship")
+		x.contains(x.continueJob(how), "add --from work.end")
+		how.From = "work.end"
+		x.must(x.continueJob(how))
+		x.completes("1")
+	})
 	inBubble(t, "start_time_stays", func(x *fixture) {
 		x.failAndRepair(func(ctx context.Context, f *flow) error {
 			dated := step("invoice-"+f.run.Now().Format(time.DateOnly), works)
