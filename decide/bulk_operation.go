@@ -76,8 +76,8 @@ func (r *Registry) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (pre
 	}
 	var at fsm.Position
 	err = r.log.Read(ctx, func(v fsm.View) { at = v.Position() })
-	if err == nil && spec.Rerun != nil && at.Format < rules.BulkRerunFormat {
-		return preview, tooOld(registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "rerun"}, "rerun needs storage format %d", rules.BulkRerunFormat))
+	if err == nil && spec.Rerun != nil && at.Format < rules.RerunFormat {
+		return preview, tooOld(registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "rerun"}, "rerun needs storage format %d", rules.RerunFormat))
 	}
 	row := fsm.Bulk{Spec: spec, Revision: at.Revision, BeganAtMs: at.ClockMs}
 	plan := r.newBulkPlan(ctx, r.readOn(ctx, &err), &row)

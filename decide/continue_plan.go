@@ -149,7 +149,7 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 			return &lifeRefusal{reason: refusedOnce, other: step.String()}
 		}
 	}
-	if refusal := p.checkRerunAge(j); refusal != nil {
+	if refusal := cmp.Or(p.checkRerunAge(j), p.checkRerunTimers(life, j)); refusal != nil {
 		return refusal
 	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
@@ -189,6 +189,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 		if v.Position().Format >= rules.VersionFormat {
 			next.IntactTrace, next.RerunsOnce = j.IntactTrace, p.how.IncludeOnce
 			canWarn = true
+		}
+		if v.Position().Format >= rules.RerunFormat {
+			next.WorkflowStartedMs = j.WorkflowStartedMs
 		}
 	})
 	for sequence, kept := range j.Events {

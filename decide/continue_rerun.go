@@ -8,6 +8,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
+const newStartTimeWarning = "The workflow gets a new start time until the cluster has storage format 6, " +
+	"so finished steps that are named after that time run again."
+
 // rerunRefusal explains the [journal.RerunProblem] of a plan.
 func rerunRefusal(j *journal.Plan) *lifeRefusal {
 	refusal := &lifeRefusal{reason: refusedUnsafe}
@@ -22,16 +25,31 @@ func rerunRefusal(j *journal.Plan) *lifeRefusal {
 	case problem.ActedOn != "":
 		refusal.advice = fmt.Sprintf("has already acted on the outcome of %q, so --rerun cannot repeat it. Use --from %s"+repeatsFrom,
 			problem.ActedOn, rules.ShellWord(problem.ActedOn))
-	case len(problem.Overdue) > 0:
-		refusal.advice = fmt.Sprintf("has overdue timers: %s. Such a timer wins if it is in a race with a call that runs again. "+
-			"If none is, add --from %s to keep the timers. Otherwise, add --rerun %s or a pattern to start them over, which also reopens any race that they have won",
-			rules.QuoteNames(problem.Overdue), journal.FromEnd, rules.ShellWord(problem.Overdue[0]))
 	default:
 		refusal.advice = fmt.Sprintf("would reopen %q, which the workflow had given up and may have replaced with other calls. "+
 			"A step could now succeed, and a wait would start over and take a late signal. "+
 			"If that is safe, add --rerun %s or a pattern for all such calls. Otherwise, do the remaining work in a new job", problem.Reopened, rules.ShellWord(problem.Reopened))
 	}
 	return refusal
+}
+
+// checkRerunTimers makes the operator decide on the overdue timers of a workflow, or of a child that resumes.
+func (p *plan) checkRerunTimers(life *fsm.Life, j *journal.Plan) *lifeRefusal {
+	if p.how.Rerun == nil || p.how.From == journal.FromEnd || life.Runs.Workflow == "" {
+		return nil
+	}
+	overdue := j.OverdueTimers()
+	if len(overdue) == 0 {
+		return nil
+	}
+	remedy := "add"
+	if j != p.known.plan {
+		remedy = "first continue that child by its ID with"
+	}
+	advice := fmt.Sprintf("has overdue timers: %s. Such a timer wins if it is in a race with a call that runs again. "+
+		"In that case, %s --rerun %s: the timer starts over, which also reopens any race that it has won. "+
+		"To keep the timers that you do not name, add --from %s", rules.QuoteNames(overdue), remedy, rules.ShellWord(overdue[len(overdue)-1]), journal.FromEnd)
+	return &lifeRefusal{reason: refusedUnsafe, advice: advice}
 }
 
 // checkRerunAge rejects a finished step whose row an outbox relay may have deleted. Only that row keeps a

@@ -37,7 +37,7 @@ func (f family) failWorkflow(id string, outcomes ...journal.Entry) {
 			f.fail(outcome.Child)
 		}
 		f.record(id, outcome)
-		turns := journal.WorkflowFields{Write: uint64(i + 1), Inputs: []journal.Path{outcome.Path}}
+		turns := journal.WorkflowFields{Write: uint64(i + 1), Inputs: []journal.Path{outcome.Path}, StartedMs: 7}
 		f.record(id, journal.Entry{Kind: journal.KindTurns, WorkflowFields: turns})
 	}
 	f.must(nil, f.CompleteProcessLease(f.Context(), registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: claimed[0].Lease.LeaseToken}))
@@ -118,13 +118,13 @@ func TestRerun_InBulk(t *testing.T) {
 	if fmt.Sprint(bulk.Done, bulk.Refused) != "1 [{no_such_step 1}]" || !strings.Contains(bulk.Description, `rerun "pay *"`) {
 		t.Errorf("got %+v", bulk)
 	}
-	if kept := journal.LastContinue(f.log.machine.Process("a")).KeptEvents; kept != 2 {
-		t.Errorf("%d events are kept, want the first write and the other failure", kept)
+	if kept := journal.LastContinue(f.log.machine.Process("a")).KeptEvents; kept != 1 {
+		t.Errorf("%d events are kept, want only the other failure", kept)
 	}
 }
 
 func TestPreviewBulk_RerunNeedsItsFormat(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: rules.BulkRerunFormat - 1})
+	f := newFamily(t, fsm.RaiseFormat{Format: rules.RerunFormat - 1})
 	_, err := f.PreviewBulk(t.Context(), registry.BulkSpec{
 		Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "flow"}, Rerun: rerunOf("pay").Rerun,
 	})
@@ -150,4 +150,19 @@ func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
 	}
 	how.IncludeOnce = true
 	f.must(f.ContinueProcess(t.Context(), "old", how))
+}
+
+func TestRerun_KeepsTheStartTimeOrWarns(t *testing.T) {
+	for format, want := range map[uint32]uint64{rules.WorkflowFormat: 0, rules.RerunFormat: 7} {
+		f := newFamily(t, fsm.RaiseFormat{Format: format})
+		f.failWorkflow("flow", failureAt("pay", "child"))
+		preview, err := f.PreviewContinue(t.Context(), "flow", rerunOf("pay"))
+		f.must(nil, err)
+		record, err := f.ContinueProcess(t.Context(), "flow", rerunOf("pay"))
+		f.must(nil, err)
+		warns := slices.Contains(preview.Plan.Warnings, newStartTimeWarning)
+		if got := record.PastLives[0].WorkflowStartedMs; got != want || warns != (want == 0) {
+			t.Errorf("format %d: got the start time %d, with %q", format, got, preview.Plan.Warnings)
+		}
+	}
 }

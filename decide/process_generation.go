@@ -136,6 +136,9 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 	preview.Plan = steps.Summary()
 	// Even a step that has no entry yet may have used its key.
 	preview.Plan.NewKeys = plan.epochs && (how.Restart || how.From != "" && how.From != journal.FromEnd)
+	if steps.WorkflowStartedMs != plan.lives[preview.Children].WorkflowStartedMs {
+		preview.Plan.Warnings = append(preview.Plan.Warnings, newStartTimeWarning)
+	}
 	preview.HandledBy, preview.NotBeforeMs = plan.handlerOf(root), root.Runs.NotBeforeMs
 	preview.Handled = steps.Handled[:min(len(steps.Handled), registry.MaxPreviewed)]
 	for _, child := range plan.lives[:min(preview.Children, registry.MaxPreviewed)] {

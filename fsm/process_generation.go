@@ -113,6 +113,8 @@ type NextLife struct {
 	// DropsSince, unless 0, is the revision since which the process has spawned children to undo results
 	// that it keeps.
 	DropsSince uint64 `codec:"12,omitempty,format=4"`
+	// WorkflowStartedMs becomes [registry.PastLife.WorkflowStartedMs].
+	WorkflowStartedMs uint64 `codec:"13,omitempty,format=6"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -280,6 +282,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	told.Message = strings.Clone(rules.CutText(end.AwaitOutput.Message, registry.MaxPastLeaseMessageBytes))
 	told.ContinuedAtMs, told.KeptEvents = s.ClockMs, uint64(len(p.events))
 	told.IntactTrace = next.IntactTrace
+	told.WorkflowStartedMs = next.WorkflowStartedMs
 	if s.Format >= 3 {
 		told.Epoch = old.epoch()
 		if next.Discards || next.Restart {

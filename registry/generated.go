@@ -759,25 +759,27 @@ func (x PastLife) encode(e *encoder) {
 	e.optU64("epoch", uint64(x.Epoch))
 	e.optU64("intact_trace", uint64(x.IntactTrace))
 	e.optBool("as_new", x.AsNew)
+	e.optU64("workflow_started_ms", uint64(x.WorkflowStartedMs))
 	e.close('}')
 }
 
 func readPastLife(in source) (PastLife, error) {
 	o := readObject(in)
 	return PastLife{
-		Life:          o.u64("life"),
-		State:         required(o, "state", readWord[ProcessState]),
-		Code:          o.optText("code"),
-		Message:       o.optText("message"),
-		EndedAtMs:     o.u64("ended_at_ms"),
-		ContinuedAtMs: o.u64("continued_at_ms"),
-		By:            required(o, "by", readAuthor),
-		Reason:        o.optText("reason"),
-		Bulk:          o.optU64("bulk"),
-		KeptEvents:    o.optU64("kept_events"),
-		Epoch:         o.optU64("epoch"),
-		IntactTrace:   o.optU64("intact_trace"),
-		AsNew:         o.optBool("as_new"),
+		Life:              o.u64("life"),
+		State:             required(o, "state", readWord[ProcessState]),
+		Code:              o.optText("code"),
+		Message:           o.optText("message"),
+		EndedAtMs:         o.u64("ended_at_ms"),
+		ContinuedAtMs:     o.u64("continued_at_ms"),
+		By:                required(o, "by", readAuthor),
+		Reason:            o.optText("reason"),
+		Bulk:              o.optU64("bulk"),
+		KeptEvents:        o.optU64("kept_events"),
+		Epoch:             o.optU64("epoch"),
+		IntactTrace:       o.optU64("intact_trace"),
+		AsNew:             o.optBool("as_new"),
+		WorkflowStartedMs: o.optU64("workflow_started_ms"),
 	}, o.done()
 }
 

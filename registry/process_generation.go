@@ -140,4 +140,7 @@ type PastLife struct {
 	// AsNew means that its handler called [Conversations.ContinueAsNew]. It never finished, so State is
 	// running, and Epoch is one more than its own.
 	AsNew bool `codec:"13,omitempty,format=4" form:"as_new,omitempty"`
+	// WorkflowStartedMs is the start time that a workflow keeps although a [Rerun] has discarded all of
+	// its turns. It is otherwise 0, as it is before storage format 6.
+	WorkflowStartedMs uint64 `codec:"14,omitempty,format=6" form:"workflow_started_ms,omitempty"`
 }

@@ -2650,6 +2650,7 @@ func fillPastLife(out *pb.PastLife, in *registry.PastLife) {
 	out.Epoch = in.Epoch
 	out.IntactTrace = in.IntactTrace
 	out.AsNew = in.AsNew
+	out.WorkflowStartedMs = in.WorkflowStartedMs
 }
 
 func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
@@ -2657,19 +2658,20 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 		return registry.PastLife{}
 	}
 	return registry.PastLife{
-		Life:          m.Life,
-		State:         word[registry.ProcessState](d, m.State, "state"),
-		Code:          m.Code,
-		Message:       m.Message,
-		EndedAtMs:     m.EndedAtMs,
-		ContinuedAtMs: m.ContinuedAtMs,
-		By:            nested(d, m.By, "by", (*decoder).author),
-		Reason:        m.Reason,
-		Bulk:          m.Bulk,
-		KeptEvents:    m.KeptEvents,
-		Epoch:         m.Epoch,
-		IntactTrace:   m.IntactTrace,
-		AsNew:         m.AsNew,
+		Life:              m.Life,
+		State:             word[registry.ProcessState](d, m.State, "state"),
+		Code:              m.Code,
+		Message:           m.Message,
+		EndedAtMs:         m.EndedAtMs,
+		ContinuedAtMs:     m.ContinuedAtMs,
+		By:                nested(d, m.By, "by", (*decoder).author),
+		Reason:            m.Reason,
+		Bulk:              m.Bulk,
+		KeptEvents:        m.KeptEvents,
+		Epoch:             m.Epoch,
+		IntactTrace:       m.IntactTrace,
+		AsNew:             m.AsNew,
+		WorkflowStartedMs: m.WorkflowStartedMs,
 	}
 }
 

@@ -13,7 +13,7 @@ func TestRepairCommands(t *testing.T) {
 	}
 	for _, step := range [][2]string{
 		{"bulk list --output json", `^\[\]$`},
-		{"process continue a --dry-run", `a would keep pay it would be ready immediately discards 0 calls `},
+		{"process continue a --dry-run", `a would keep pay it would be ready immediately discards nothing `},
 		{"process restart a --dry-run", `start from the beginning; discard pay it `},
 		{"process continue a --from pya", `Recorded steps: \["pay"\]`},
 		{"process continue a --reason back", `status unfinished .*\(this generation\) .* past generation failed down at .*continued by .*: back`},

@@ -39,7 +39,7 @@ func TestJobContinue_Rerun(t *testing.T) {
 	d.sees("job get p", "recorded failures pay1, mail", "job cancel --force --wait p", "job continue --rerun NAME p")
 	for _, step := range [][2]string{
 		{"job cancel --force --wait p", `p is canceled`},
-		{"job continue p --dry-run", `discards 0 calls keeps 3 calls, and 2 failures: pay1, mail .* Nothing is discarded.*--rerun`},
+		{"job continue p --dry-run", `discards nothing keeps 3 calls, and 2 failures: pay1, mail .* Nothing is discarded.*--rerun`},
 		{"job restart p --dry-run", `discards 5 calls \(2 failed, 3 succeeded\).* a new idempotency key`},
 		{"job continue p --rerun=", `^holdfast: .*rerun`},
 		{"job continue p --rerun *", `matches every failure`},

@@ -236,7 +236,7 @@ func attemptOf(job *registry.ProcessRecord, lease *pb.JobLease, number uint64) *
 		// A caller that has events decides Continued again.
 		out.Workflow = &pb.JobWorkflowAttempt{NowMs: job.UpdatedAtMs, Continued: awaitsContinued(job, 0, nil)}
 		if job.FirstStarted != nil {
-			out.Workflow.StartedMs = job.FirstStarted.StartedAtMs
+			out.Workflow.StartedMs = cmp.Or(journal.LastContinue(job).WorkflowStartedMs, job.FirstStarted.StartedAtMs)
 		}
 	}
 	if link := job.Runs.FailureOf; link != nil {

@@ -56,6 +56,8 @@ type Plan struct {
 	ReplacedDetached []string
 	// IntactTrace is the value for [registry.PastLife.IntactTrace].
 	IntactTrace uint64
+	// WorkflowStartedMs is the value for [registry.PastLife.WorkflowStartedMs].
+	WorkflowStartedMs uint64
 
 	events    []plannedEvent
 	versioned bool

@@ -3,8 +3,6 @@ package journal
 import (
 	"slices"
 	"strings"
-
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file plans a continue that runs the named calls of a workflow again. Spec 17.5.
@@ -18,13 +16,10 @@ type RerunProblem struct {
 	ActedOn string
 	// Reopened is a given-up call, or a timeout, that would start over without being named.
 	Reopened string
-	// Overdue has the timers that would win any race against a call that runs again.
-	Overdue []string
 }
 
 // rerun is like [FromEnd], but also withdraws the outcomes that match the names, and keeps all others.
-func (p workflowPlan) rerun(how registry.Continuation, v verdict) *RerunProblem {
-	names := how.Rerun.Names
+func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 	matches := make([][]*plannedEvent, len(names))
 	for i, name := range names {
 		matches[i] = p.matching(name)
@@ -62,11 +57,19 @@ func (p workflowPlan) rerun(how registry.Continuation, v verdict) *RerunProblem 
 			return &RerunProblem{ActedOn: matches[i][0].label()}
 		}
 	}
-	if overdue := p.overdueTimers(); len(overdue) > 0 && how.From != FromEnd {
-		return &RerunProblem{Overdue: overdue}
+	if keptTurns == 0 {
+		p.WorkflowStartedMs = p.startedMs()
 	}
 	p.markLateChildren(v, outcomes)
 	return p.findReopened(v)
+}
+
+// startedMs returns the workflow's start time, which a cut loses together with the first write.
+func (p workflowPlan) startedMs() uint64 {
+	if writes := p.journal.Writes(); len(writes) > 0 {
+		return writes[0].StartedMs
+	}
+	return p.previous.WorkflowStartedMs
 }
 
 // pending reports whether an outcome has yet to reach its workflow.
@@ -129,12 +132,6 @@ func (p workflowPlan) cutKeepingOutcomes(first int) {
 		outcome := kept[e.Path]
 		return reusable(e) || outcome != nil && outcome.Entry.Kind != KindInterrupted && !e.unnamedInput()
 	})
-	if p.turnsBeforeWrite(first) == 0 {
-		// Without its first write, the workflow would get a new start time, and a step that is named after
-		// the date would run twice. The discarded inputs become empty turns, as in a plain continue.
-		write := &p.events[p.inputs[first].write]
-		write.discarded, write.afterCut = false, false
-	}
 }
 
 // markLateChildren marks the children that may have compensated for a named failure, which no rehearsal

@@ -15,27 +15,26 @@ func rerunOf(names string) registry.Continuation {
 }
 
 func TestRerun_Discards(t *testing.T) {
-	// The first write stays, because it has the start time.
-	const first, cut = "-failure a; turns a; ", "-failure a; -turns a; "
+	const cut = "-failure a; -turns a; "
 	for name, c := range map[string]struct{ names, journal string }{
 		"a pattern":                    {"p*", "result p1; turns p1; -retry p2; -failure p2; -turns p2; result p3; -turns p3; -failure p4; -turns p4"},
 		"no other failure":             {"a", "failure x; turns x; " + cut + "retry y; failure y; -turns y; question q; result q/send; closing unanswered; expired q; -turns q"},
-		"an earlier verdict":           {"a", "!failure v; turns v; " + cut + "!interrupted i 2"},
-		"a later verdict":              {"a", first + "!canceled work.cancel/2; -turns work.cancel/2; !interrupted i 2"},
-		"a later result":               {"a r", first + "-result r; -turns r; result s; -turns s"},
-		"a result after the verdict":   {"r", "!failure v; turns v; -result r; -turns r"},
+		"an earlier verdict":           {"a", "!failure v; -turns v; " + cut + "!interrupted i 2"},
+		"a later verdict":              {"a", cut + "!canceled work.cancel/2; -turns work.cancel/2; !interrupted i 2"},
+		"a later result":               {"a r", cut + "-result r; -turns r; result s; -turns s"},
+		"a result after the verdict":   {"r", "!failure v; -turns v; -result r; -turns r"},
 		"a pending result":             {"r", "-result r; result s; result a; turns a"},
 		"a pending failure":            {"f", "-failure f; failure g; result a; turns a"},
 		"a second failure and a stall": {"a r", "result b; -result r; continued work.continue/1; turns work.continue/1; " + cut + "-turns b"},
-		"no outcome of a wait":         {"a", first + "timer t; listen s; spawn c; signal s; fired t; received s; joined c; -turns t s c"},
-		"the loser of a race":          {"a", first + "timer t; -listen s; fired t; -turns t; -interrupted s 2; signal s"},
-		"a named timer":                {"a t", "-timer t; " + first + "-fired t; -turns t"},
+		"no outcome of a wait":         {"a", cut + "timer t; listen s; spawn c; signal s; fired t; received s; joined c; -turns t s c"},
+		"the loser of a race":          {"a", cut + "timer t; -listen s; fired t; -turns t; -interrupted s 2; signal s"},
+		"a named timer":                {"a t", "-timer t; " + cut + "-fired t; -turns t"},
 		"the timeout of a named step":  {"b", "result x; turns x; -fired work.timeout/t; -turns work.timeout/t; -interrupted b 2; result y; -turns y"},
-		"a named timeout":              {"a work.timeout/*", first + "spawn c; -fired work.timeout/t; -turns work.timeout/t"},
+		"a named timeout":              {"a work.timeout/*", cut + "spawn c; -fired work.timeout/t; -turns work.timeout/t"},
 		"no loser before the cut":      {"a*", "result x; turns x; interrupted a1 1; " + cut + "-turns"},
-		"an expired question":          {"q", "question q; -result q/send; -closing unanswered; -expired q; turns q"},
-		"the timers of a race":         {"m/* m/1/t", "timer m/0/t; -timer m/1/t; timer m/1/later; turns; -failure m/1/a; turns m/1/a"},
-		"a name with a slash":          {"a/b", "-failure a%2Fb; turns a%2Fb"},
+		"an expired question":          {"q", "question q; -result q/send; -closing unanswered; -expired q; -turns q"},
+		"the timers of a race":         {"m/* m/1/t", "timer m/0/t; -timer m/1/t; timer m/1/later; -turns; -failure m/1/a; -turns m/1/a"},
+		"a name with a slash":          {"a/b", "-failure a%2Fb; -turns a%2Fb"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entries, verdict, want := markedJournal(c.journal)
@@ -68,7 +67,7 @@ func TestRerun_Problems(t *testing.T) {
 		"a step that lost":          {"a", failed + "result r; turns r; interrupted b 2", RerunProblem{Reopened: "b"}},
 	} {
 		got := planOf(t, endedWorkflow(""), rerunOf(c.names), workflowEntries(c.journal)...).RerunProblem
-		if got == nil || !reflect.DeepEqual(*got, c.want) {
+		if got == nil || *got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
@@ -131,8 +130,8 @@ func TestSummary_CountsAndWarnings(t *testing.T) {
 		warnings []string
 	}{
 		"nothing":             {registry.Continuation{}, loop, "[] 0 0 2 [b c]", []string{`--rerun with its name: "b", "c".`}},
-		"nothing to name":     {registry.Continuation{}, "result a; turns a; turns", "[] 0 0 1 []", []string{"Nothing is discarded."}},
-		"the loser of a race": {registry.Continuation{}, "result a; turns a; interrupted b 1", "[] 0 0 2 []", []string{"Nothing is discarded."}},
+		"nothing to name":     {registry.Continuation{}, "result a; turns a; turns", "[] 0 0 1 []", nil},
+		"the loser of a race": {registry.Continuation{}, "result a; turns a; interrupted b 1", "[] 0 0 2 []", nil},
 		"a cancellation":      {registry.Continuation{}, "!canceled work.cancel/1; turns work.cancel/1", "[] 0 0 0 []", nil},
 		"a failure":           {rerunOf("b"), loop, "[b] 0 1 2 [c]", []string{`used its outcome: "c", "r".`}},
 		"the last call":       {rerunOf("b"), "result a; turns a; failure b; turns b", "[b] 0 1 1 []", nil},

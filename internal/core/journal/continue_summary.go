@@ -132,12 +132,8 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 			warnings = append(warnings, text+": "+rules.QuoteNames(names)+".")
 		}
 	}
-	if !slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.discarded && event.Entry.place != keyNote }) {
-		if p.workflow && slices.ContainsFunc(calls, (*plannedCall).staysFailed) {
-			warn("Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name", (*plannedCall).staysFailed)
-		} else {
-			warnings = append(warnings, "Nothing is discarded.")
-		}
+	if p.workflow && !slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.discarded && event.Entry.place != keyNote }) {
+		warn("Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name", (*plannedCall).staysFailed)
 	}
 	if failure := p.firstHandledFailure(); failure != nil {
 		text := fmt.Sprintf("Calls followed the failure of %q, and may have undone it, replaced it or used its outcome", failure.label())
@@ -149,7 +145,7 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("The workflow may have called %q in response to its error. "+
 			"If that has undone its work, the job needs a restart.", p.obstacle.String()))
 	}
-	if overdue := p.overdueTimers(); len(overdue) > 0 && p.workflow {
+	if overdue := p.OverdueTimers(); len(overdue) > 0 && p.workflow {
 		warnings = append(warnings, "If a call that runs again is in a race with an overdue timer, the timer wins. "+
 			"To start such a timer over, name it in --rerun: "+rules.QuoteNames(overdue)+".")
 	}

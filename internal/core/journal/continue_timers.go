@@ -42,8 +42,8 @@ func (p *Plan) racingTimers() (timers []*plannedEvent) {
 
 func (p *Plan) isOverdue(timer *plannedEvent) bool { return timer.Entry.DueMs() < p.nowMs }
 
-// overdueTimers returns the names of the racing timers that would fire at once.
-func (p *Plan) overdueTimers() (names []string) {
+// OverdueTimers returns the names of the racing timers that would fire at once.
+func (p *Plan) OverdueTimers() (names []string) {
 	for _, timer := range p.racingTimers() {
 		if p.isOverdue(timer) {
 			names = append(names, timer.label())
@@ -52,17 +52,19 @@ func (p *Plan) overdueTimers() (names []string) {
 	return names
 }
 
-// restartTimers discards the timers that have a name, and the overdue ones that match it. It reports
-// whether there were any.
+// restartTimers discards the timers that a name matches, and reports whether there were any. A pattern
+// matches only those that are overdue and have not fired, since it may be meant for steps.
 func (p *Plan) restartTimers(timers []*plannedEvent, name string, outcomes map[Path]*plannedEvent) (found bool) {
 	parts := strings.Split(name, "*")
 	for _, timer := range timers {
-		if !matchesParts(timer.label(), parts) || len(parts) > 1 && !p.isOverdue(timer) {
+		outcome := outcomes[timer.Entry.Path]
+		needsExactName := !p.isOverdue(timer) || outcome != nil && outcome.Entry.Kind == KindFired
+		if !matchesParts(timer.label(), parts) || len(parts) > 1 && needsExactName {
 			continue
 		}
 		found = true
 		timer.discarded = true
-		if outcome := outcomes[timer.Entry.Path]; outcome != nil {
+		if outcome != nil {
 			outcome.matched, outcome.discarded = true, true
 		}
 	}

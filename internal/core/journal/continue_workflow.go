@@ -111,7 +111,7 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation, children Chi
 	}
 	switch from := how.From; {
 	case how.Rerun != nil:
-		p.RerunProblem = p.rerun(how, v)
+		p.RerunProblem = p.rerun(how.Rerun.Names, v)
 	case from == "":
 		p.discardIf(v.discards)
 		if v.Obstacle != "" || v.Truncated {

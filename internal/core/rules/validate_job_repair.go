@@ -16,8 +16,9 @@ const FromEnd = "work.end"
 // the shipped backups cover.
 const DefaultStepGrace = 72 * time.Hour
 
-// BulkRerunFormat is the first storage format that has [registry.BulkSpec.Rerun].
-const BulkRerunFormat = 6
+// RerunFormat is the first storage format that has [registry.BulkSpec.Rerun] and
+// [registry.PastLife.WorkflowStartedMs].
+const RerunFormat = 6
 
 // ValidateReason checks the reason that an operator gives for a repair.
 func ValidateReason(reason string) error {

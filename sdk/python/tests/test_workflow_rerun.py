@@ -329,6 +329,44 @@ def test_an_overdue_deadline_of_a_child_has_to_start_over(app, kind, shop):
     assert shop.finish() == ["pay"]
 
 
+def test_an_overdue_timer_inside_a_child_needs_its_own_rerun(app, kind, shop):
+    children = []
+
+    @app.workflow(kind + "-child")
+    async def child(run, _):
+        children.append(run.job_id)
+        run.timer("deadline", 0.001)
+        await run.sleep("pause", 0.01)
+        await shop.step(run, "pay", fails=True)
+
+    async def order(run):
+        await run.spawn("payment", child, None)
+
+    shop.start(order)
+    with pytest.raises(ClusterError, match="that child by its ID with --rerun deadline"):
+        shop.rerun("payment")
+    app.sync.continue_job(children[0], rerun=["deadline"])
+    shop.rerun("payment")
+    assert shop.finish() == ["pay"]
+
+
+def test_a_rerun_of_the_first_item_keeps_the_order_of_a_map(shop):
+    async def batch(run):
+        order = []
+
+        async def pay(person):
+            paid = await shop.pay(run, person)
+            order.append(person)
+            await shop.step(run, f"mail {len(order)}")
+            return paid
+
+        conclude(all(await run.map("people", [1, 2], pay, limit=1)))
+
+    shop.start(batch)
+    shop.rerun("people/*")
+    assert shop.finish() == ["pay 1"]
+
+
 def test_a_race_with_a_denied_step_keeps_its_winner(shop):
     async def order(run):
         reserved = await succeeds(shop.step(run, "reserve", fails=True))

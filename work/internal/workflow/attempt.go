@@ -53,7 +53,7 @@ func NewAttempt(host Host, c Config) *Attempt {
 	if len(a.writes) > 0 {
 		a.startedMs = a.writes[0].StartedMs
 	} else if c.Job.FirstStarted != nil {
-		a.startedMs = c.Job.FirstStarted.StartedAtMs
+		a.startedMs = cmp.Or(journal.LastContinue(c.Job).WorkflowStartedMs, c.Job.FirstStarted.StartedAtMs)
 	}
 	for _, scope := range []journal.Path{journal.ScopeTimeout, journal.ScopeCancel, journal.ScopeContinue} {
 		c.Journal.Settle(scope) // no call reaches these inputs

@@ -252,6 +252,7 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.fails("some_are_down")
 		x.repaired.Store(true)
 		time.Sleep(time.Hour)
+		x.contains(x.continueJob(rerun("ship", "dead*")), "has no failure that matches") // it has fired
 		how := rerun("ship")
 		x.contains(x.continueJob(how), "add --from work.end")
 		how.From = "work.end"

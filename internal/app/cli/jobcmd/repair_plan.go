@@ -64,8 +64,9 @@ func planLines(p *registry.ContinuePlan, maxNames int) []string {
 	if p == nil {
 		return nil
 	}
-	discarded := "discards " + ui.Count(int(p.Discarded), "call")
+	discarded := "discards nothing"
 	if p.Discarded > 0 {
+		discarded = "discards " + ui.Count(int(p.Discarded), "call")
 		discarded += fmt.Sprintf(" (%d failed, %d succeeded", p.DiscardedFailures, p.DiscardedFinished)
 		if open := p.Discarded - p.DiscardedFailures - p.DiscardedFinished; open > 0 {
 			discarded += fmt.Sprintf(", %d open", open)
@@ -89,9 +90,7 @@ func planLines(p *registry.ContinuePlan, maxNames int) []string {
 		lines = append(lines, "reopens "+ui.Count(int(p.Reopened), "question")+": "+ui.List(questions, p.Reopened, maxNames))
 	}
 	for _, warning := range p.Warnings {
-		if warning != "Nothing is discarded." { // the first line says so
-			lines = append(lines, "warning: "+warning)
-		}
+		lines = append(lines, "warning: "+warning)
 	}
 	return lines
 }

@@ -111,7 +111,7 @@ async function previewContinue(history, values) {
     due > 0 && `It keeps its delay, and is ready ${within(due, now())}.`,
   ]
   const warnings = [
-    ...plan?.warnings?.filter((/** @type {string} */ text) => text !== 'Nothing is discarded.') ?? [], // the first line says so
+    ...plan?.warnings ?? [],
     !plan && ['from', 'restart'].includes(values.way) && 'Finished steps run again with new idempotency keys, so their effects may happen twice.',
     ancestor && `${short(ancestor)} has proceeded without it and may have done the work another way.`,
   ]

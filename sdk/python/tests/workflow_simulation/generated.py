@@ -39,7 +39,7 @@ def scenario_of(seed):
 def rerun_scenario_of(seed):
     """Puts the program between two failures, so that all of it can follow the cut of --rerun."""
     parts = [_HANDLED, program_of(seed).body, _ESCAPING]
-    if seed % 2 == 0:  # a cut at the first input is a special case
+    if seed % 2 == 0:  # otherwise the cut keeps no turn
         parts.insert(0, _LEADING)
     body = Statement("sequence", 1000, 0, tolerant=False, parts=parts)
     return functools.partial(run_program, Program(body, shares=False), reruns=True)

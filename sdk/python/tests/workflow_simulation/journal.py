@@ -176,8 +176,6 @@ class Continuation:
         self.discarded = named | escaped
         stay = {e.path for e in set(outcomes) - self.discarded - given_up if not e.unnamed}
         self._cut(first, lambda entry: _is_reusable(entry) or entry.path in stay)
-        if first is not None and not kept_turns:  # this write may have the start time
-            self.discarded.discard(journal.inputs[first][1])
         last_rerun = 0
         for entry in sorted(self.discarded, key=lambda entry: entry.sequence):
             if entry in named or entry in escaped:

@@ -106,7 +106,8 @@ class Node:
         self.life += 1
         self.cancel_reason = None
         self._attempts = 0
-        self._started_ms = self.now_ms
+        if not isinstance(start, Rerun):
+            self._started_ms = self.now_ms
         self._continued = True
         if start not in (None, FROM_END) and not isinstance(start, Rerun):
             self.epoch += 1

@@ -195,8 +195,6 @@ export class Continuation {
     const covered = new Set(this.discarded);
     const outcomes = this.kept.filter(({ done, kind, unnamed }) => done && kind !== "interrupted" && !unnamed);
     this.#cut(first, ({ kind, path }) => reusable.includes(kind) || outcomes.some((entry) => entry.path === path));
-    const write = journal.inputs[first]?.write;
-    if (write && keptTurns === 0) this.discarded.delete(write); // it may have the start time
     return [...this.discarded].every((entry) => covered.has(entry) || !this.#reopensRace(entry, covered));
   }
 

@@ -127,7 +127,7 @@ export class SimulatedNode {
     this.life++;
     this.cancelReason = undefined;
     this.#attempts = 0;
-    this.#startedMs = this.#clock.now;
+    if (!Array.isArray(start)) this.#startedMs = this.#clock.now;
     this.#continued = true;
     if (isFromCall(start)) {
       this.#epoch++;
