@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
-const newStartTimeWarning = "The workflow gets a new start time until the cluster has storage format 6, " +
-	"so finished steps that are named after that time run again."
+const newStartTimeWarning = "The workflow gets a new start time, so finished steps run again if that is in their names, " +
+	"and stall the job if it is an argument. With storage format 6, --rerun keeps the time."
 
 // rerunRefusal explains the [journal.RerunProblem] of a plan.
 func rerunRefusal(j *journal.Plan) *lifeRefusal {
@@ -48,7 +48,7 @@ func (p *plan) checkRerunTimers(life *fsm.Life, j *journal.Plan) *lifeRefusal {
 	}
 	advice := fmt.Sprintf("has overdue timers: %s. Such a timer wins if it is in a race with a call that runs again. "+
 		"In that case, %s --rerun %s: the timer starts over, which also reopens any race that it has won. "+
-		"To keep the timers that you do not name, add --from %s", rules.QuoteNames(overdue), remedy, rules.ShellWord(overdue[len(overdue)-1]), journal.FromEnd)
+		"A pattern matches those that have not fired. To keep the timers that you do not name, add --from %s", rules.QuoteNames(overdue), remedy, rules.ShellWord(overdue[len(overdue)-1]), journal.FromEnd)
 	return &lifeRefusal{reason: refusedUnsafe, advice: advice}
 }
 

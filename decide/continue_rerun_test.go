@@ -155,7 +155,7 @@ func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
 func TestRerun_KeepsTheStartTimeOrWarns(t *testing.T) {
 	for format, want := range map[uint32]uint64{rules.WorkflowFormat: 0, rules.RerunFormat: 7} {
 		f := newFamily(t, fsm.RaiseFormat{Format: format})
-		f.failWorkflow("flow", failureAt("pay", "child"))
+		f.failWorkflow("flow", failureAt("pay", "child"), journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")})
 		preview, err := f.PreviewContinue(t.Context(), "flow", rerunOf("pay"))
 		f.must(nil, err)
 		record, err := f.ContinueProcess(t.Context(), "flow", rerunOf("pay"))

@@ -136,7 +136,7 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 	preview.Plan = steps.Summary()
 	// Even a step that has no entry yet may have used its key.
 	preview.Plan.NewKeys = plan.epochs && (how.Restart || how.From != "" && how.From != journal.FromEnd)
-	if steps.WorkflowStartedMs != plan.lives[preview.Children].WorkflowStartedMs {
+	if steps.NeedsStartTime && plan.lives[preview.Children].WorkflowStartedMs == 0 {
 		preview.Plan.Warnings = append(preview.Plan.Warnings, newStartTimeWarning)
 	}
 	preview.HandledBy, preview.NotBeforeMs = plan.handlerOf(root), root.Runs.NotBeforeMs

@@ -58,6 +58,8 @@ type Plan struct {
 	IntactTrace uint64
 	// WorkflowStartedMs is the value for [registry.PastLife.WorkflowStartedMs].
 	WorkflowStartedMs uint64
+	// NeedsStartTime means that a workflow keeps results, but not the entry that has its start time.
+	NeedsStartTime bool
 
 	events    []plannedEvent
 	versioned bool

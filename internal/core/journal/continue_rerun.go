@@ -57,19 +57,8 @@ func (p workflowPlan) rerun(names []string, v verdict) *RerunProblem {
 			return &RerunProblem{ActedOn: matches[i][0].label()}
 		}
 	}
-	if keptTurns == 0 {
-		p.WorkflowStartedMs = p.startedMs()
-	}
 	p.markLateChildren(v, outcomes)
 	return p.findReopened(v)
-}
-
-// startedMs returns the workflow's start time, which a cut loses together with the first write.
-func (p workflowPlan) startedMs() uint64 {
-	if writes := p.journal.Writes(); len(writes) > 0 {
-		return writes[0].StartedMs
-	}
-	return p.previous.WorkflowStartedMs
 }
 
 // pending reports whether an outcome has yet to reach its workflow.

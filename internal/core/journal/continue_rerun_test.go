@@ -192,3 +192,16 @@ func TestRerun_LateChildren(t *testing.T) {
 		t.Errorf("spawned: %+v", spawned)
 	}
 }
+
+func TestContinue_StartTime(t *testing.T) {
+	entries := workflowEntries("failure a; turns a; result b; turns b")
+	entries[1].StartedMs = 7
+	if p := planOf(t, endedWorkflow("b", 1), registry.Continuation{From: FromEnd}, entries...); !p.NeedsStartTime || p.WorkflowStartedMs != 0 {
+		t.Errorf("work.end resets the time and warns, but got %+v", p)
+	}
+	job := endedWorkflow("")
+	job.PastLives = []registry.PastLife{{KeptEvents: 1, WorkflowStartedMs: 7}}
+	if got := planOf(t, job, registry.Continuation{}, entries[2]).WorkflowStartedMs; got != 7 {
+		t.Errorf("a job that was canceled right after a rerun starts at %d", got)
+	}
+}

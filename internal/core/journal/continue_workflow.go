@@ -133,6 +133,20 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation, children Chi
 		p.discardFrom(from, v, resumesChild)
 	}
 	p.discardLastCalls()
+	p.planStartTime(how)
+}
+
+// planStartTime handles a continue that keeps the idempotency keys, but not the first write, which has the
+// workflow's start time. With a new time, a step that is named after the date would run twice.
+func (p workflowPlan) planStartTime(how registry.Continuation) {
+	if p.NewKeys || slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.Entry.EndsWrite() && !event.discarded }) {
+		return
+	}
+	p.NeedsStartTime = p.KeepsResults()
+	p.WorkflowStartedMs = p.previous.WorkflowStartedMs
+	if writes := p.journal.Writes(); how.Rerun != nil && len(writes) > 0 {
+		p.WorkflowStartedMs = writes[0].StartedMs
+	}
 }
 
 // markSpawnsAfter marks the children after the input at an index, unless that is -1. Nothing shows that a
