@@ -47,7 +47,7 @@ type Continuation struct {
 // outcomes and all idempotency keys are kept. See spec 17.5.
 type Rerun struct {
 	// Names has 1 to [MaxRerunNames] paths of failed calls, in which * matches any text. An exact name
-	// may also be that of a step which finished after the first withdrawn failure.
+	// may also be that of a step which finished after the first withdrawn failure, or of a timer.
 	Names []string `codec:"1,omitempty" json:"names"`
 }
 
@@ -141,6 +141,6 @@ type PastLife struct {
 	// running, and Epoch is one more than its own.
 	AsNew bool `codec:"13,omitempty,format=4" form:"as_new,omitempty"`
 	// WorkflowStartedMs is the start time that a workflow keeps although a [Rerun] has discarded all of
-	// its turns. It is otherwise 0, as it is before storage format 6.
+	// its turns. A later continue may pass it on. It is 0 before storage format 6.
 	WorkflowStartedMs uint64 `codec:"14,omitempty,format=6" form:"workflow_started_ms,omitempty"`
 }

@@ -51,7 +51,7 @@ has reacted to them with other calls, it needs --from, or "{job} restart" if it 
 the failed calls with that path again. Other results, other handled failures and all idempotency
 keys are kept. * matches any text, but is rejected on its own: do not name a failure that a
 fallback has replaced. An exact name may also be that of a later step that has succeeded, such
-as a report.` + withPlan + withFilters,
+as a report, or of an overdue timer, which starts over. Add --from work.end to keep such timers.` + withPlan + withFilters,
 		Example: `  holdfast {job} continue invoice-17
   holdfast {job} continue invoice-17 --from draft --dry-run
   holdfast {job} continue order-17 --from order/charge

@@ -58,7 +58,7 @@ export function replayAdvice(record, history) {
   }
   if (code !== 'replay_diverged' || record.runs?.lenient) return false
   const remedies = output
-    ? [['This job runs at most once, so it is not retried. Deploy code that makes the recorded calls, then run ', command('continue --include-once')]]
+    ? [['This job runs at most once, so it is not retried. Branch on its version so that it makes the recorded calls, or roll back. Then run ', command('continue --include-once')]]
     : [
         record.runs?.workflow && 'If the error says what to do, follow that first.',
         'Raise the handler’s version and branch on the job’s version, so that this job makes its recorded calls, or roll back. The job then recovers by itself.',
