@@ -76,16 +76,7 @@ func workflowRerunsCommittedStep(j *stepJob) {
 	})
 	j.fails("partial", "")
 
-	// The relay deletes the rows that the cluster no longer needs.
-	row := registry.StoredStep{JobID: j.id, Path: "debit"}
-	mustSucceed(j.T, j.db.QueryRow("SELECT key FROM holdfast_steps WHERE job_id = '"+j.id+"'").Scan(&row.Key))
-	needed, err := j.r.(registry.Outboxes).NeededSteps(j.Context(), "app", []registry.StoredStep{row})
-	mustSucceed(j.T, err)
-	if len(needed) == 0 {
-		_, err = j.db.Exec("DELETE FROM holdfast_steps WHERE key = '" + row.Key + "'")
-		mustSucceed(j.T, err)
-	}
-
+	// The row exists for the relay's grace period. TestRerun_StepWhoseRowMayBeDeleted covers a later rerun.
 	j.resume(registry.Continuation{Rerun: &registry.Rerun{Names: []string{"pay", "debit"}}})
 	j.completes("1")
 	j.wrote(1, 1)
