@@ -150,9 +150,13 @@ func TestAStartedNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	if err := c.Nodes[follower].AwaitLeader(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if status, body := get(t, url); status != http.StatusOK {
-		t.Errorf("after it has caught up, /readyz answers %d: %s", status, body)
-	}
+	// A stall can cost another election, during which the node is rightly not ready.
+	nodetest.Eventually(t, "readiness after it has caught up", func() error {
+		if status, body := get(t, url); status != http.StatusOK {
+			return fmt.Errorf("/readyz answers %d: %s", status, body)
+		}
+		return nil
+	})
 }
 
 func TestProfilesAreServedOnRequestOnly(t *testing.T) {
