@@ -149,7 +149,7 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 			return &lifeRefusal{reason: refusedOnce, other: step.String()}
 		}
 	}
-	if refusal := cmp.Or(p.checkRerunAge(j), p.checkRerunTimers(life, j)); refusal != nil {
+	if refusal := cmp.Or(p.checkRerunRows(j), p.checkRerunTimers(life, j)); refusal != nil {
 		return refusal
 	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {

@@ -52,11 +52,10 @@ func (p *plan) checkRerunTimers(life *fsm.Life, j *journal.Plan) *lifeRefusal {
 	return &lifeRefusal{reason: refusedUnsafe, advice: advice}
 }
 
-// checkRerunAge rejects a finished step whose row an outbox relay may have deleted. Only that row keeps a
-// SQL step from committing twice, and the journal does not say which steps those are.
-func (p *plan) checkRerunAge(j *journal.Plan) *lifeRefusal {
-	graceMs := uint64(rules.DefaultStepGrace.Milliseconds())
-	step := j.RerunResultBefore(p.nowMs - min(graceMs, p.nowMs))
+// checkRerunRows rejects a finished step whose row an outbox relay may have deleted. Only that row keeps a
+// SQL step from committing twice, and the cluster knows neither which steps those are nor which rows are left.
+func (p *plan) checkRerunRows(j *journal.Plan) *lifeRefusal {
+	step := j.RerunResult()
 	if step == "" || p.how.IncludeOnce {
 		return nil
 	}
@@ -65,7 +64,7 @@ func (p *plan) checkRerunAge(j *journal.Plan) *lifeRefusal {
 	if !hasRelay {
 		return nil
 	}
-	advice := fmt.Sprintf("would repeat %q, which finished over %v hours ago. A SQL step commits again once the relay's --step-grace has passed. "+
-		"If it is another step, or a second run is safe, use --include-once, which also lets at-most-once steps run again", step, rules.DefaultStepGrace.Hours())
+	advice := fmt.Sprintf("would repeat the finished step %q. If that is a SQL step, an outbox relay may have deleted its stored result, and it would commit again. "+
+		"If it is another step, or first succeeded within the relay's --step-grace, add --include-once, which also lets at-most-once steps run again", step)
 	return &lifeRefusal{reason: refusedOnce, advice: advice}
 }

@@ -136,20 +136,17 @@ func TestPreviewBulk_RerunNeedsItsFormat(t *testing.T) {
 func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
 	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
 	outcomes := []journal.Entry{failureAt("pay", ""), {Kind: journal.KindResult, Path: "book", Value: registry.JSON("1")}}
-	f.failWorkflow("old", outcomes...)
-	f.log.stamp += uint64((rules.DefaultStepGrace + time.Hour).Milliseconds())
-	f.failWorkflow("recent", outcomes...)
+	f.failWorkflow("flow", outcomes...)
 	how := rerunOf("pay", "book")
-	f.must(f.PreviewContinue(t.Context(), "old", how)) // only a relay deletes rows
+	f.must(f.PreviewContinue(t.Context(), "flow", how)) // only a relay deletes rows
 
 	f.must(f.AcquireOutbox(t.Context(), shopClaim))
-	f.must(f.PreviewContinue(t.Context(), "recent", how))
-	f.must(f.PreviewContinue(t.Context(), "old", rerunOf("pay")))
-	if _, err := f.ContinueProcess(t.Context(), "old", how); !strings.Contains(fmt.Sprint(err), "over 72 hours ago") {
+	f.must(f.PreviewContinue(t.Context(), "flow", rerunOf("pay")))
+	if _, err := f.ContinueProcess(t.Context(), "flow", how); !strings.Contains(fmt.Sprint(err), "would commit again") {
 		t.Fatalf("got %v", err)
 	}
 	how.IncludeOnce = true
-	f.must(f.ContinueProcess(t.Context(), "old", how))
+	f.must(f.ContinueProcess(t.Context(), "flow", how))
 }
 
 func TestRerun_KeepsTheStartTimeOrWarns(t *testing.T) {

@@ -159,10 +159,10 @@ func (p workflowPlan) findReopened(v verdict) *RerunProblem {
 	return nil
 }
 
-// RerunResultBefore returns a named step that has finished before a time and runs again, or "".
-func (p *Plan) RerunResultBefore(ms uint64) string {
+// RerunResult returns a named step that has succeeded and runs again, or "".
+func (p *Plan) RerunResult() string {
 	for _, event := range p.events {
-		if event.matched && event.Entry.Kind == KindResult && event.Entry.AtMs < ms {
+		if event.matched && event.Entry.Kind == KindResult {
 			return event.label()
 		}
 	}

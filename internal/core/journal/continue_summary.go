@@ -136,7 +136,8 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 		warn("Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name", (*plannedCall).staysFailed)
 	}
 	if failure := p.firstHandledFailure(); failure != nil {
-		text := fmt.Sprintf("Calls followed the failure of %q, and may have undone it, replaced it or used its outcome", failure.label())
+		text := fmt.Sprintf("Calls followed the failure of %q. If their names or branches depend on run.now(), new calls may repeat their work. "+
+			"They may also have undone the failed call, replaced it or used its outcome", failure.label())
 		warn(text, func(c *plannedCall) bool { return c.mayReactTo(failure) })
 		warn("These questions keep their answers, even if the repair changes what they were about", func(c *plannedCall) bool {
 			return c.latest.Entry.Kind == KindAnswered && !c.discarded && c.mayReactTo(failure)

@@ -11,6 +11,8 @@ import (
 // Defaults for a [Config].
 const (
 	DefaultName = "default"
+	// DefaultStepGrace exceeds the 48 hours that the shipped backups cover.
+	DefaultStepGrace = 72 * time.Hour
 )
 
 // Config configures [Run].

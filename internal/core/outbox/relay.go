@@ -60,7 +60,7 @@ func fatal(format string, args ...any) error { return fatalError{fmt.Errorf(form
 // Run creates the tables if necessary, and delivers their rows whenever it has the lease. It retries errors
 // other than those that need an operator, and returns nil when ctx is done.
 func Run(ctx context.Context, config Config) error {
-	config.Name, config.StepGrace = cmp.Or(config.Name, DefaultName), cmp.Or(config.StepGrace, rules.DefaultStepGrace)
+	config.Name, config.StepGrace = cmp.Or(config.Name, DefaultName), cmp.Or(config.StepGrace, DefaultStepGrace)
 	if err := rules.ValidateOutboxName("name", config.Name); err != nil {
 		return err
 	}

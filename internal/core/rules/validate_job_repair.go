@@ -12,10 +12,6 @@ import (
 // FromEnd is the value of [registry.Continuation.From] that keeps every result.
 const FromEnd = "work.end"
 
-// DefaultStepGrace is how long a relay keeps the row of a finished SQL step. It exceeds the 48 hours that
-// the shipped backups cover.
-const DefaultStepGrace = 72 * time.Hour
-
 // RerunFormat is the first storage format that has [registry.BulkSpec.Rerun] and
 // [registry.PastLife.WorkflowStartedMs].
 const RerunFormat = 6

@@ -433,7 +433,7 @@ def test_the_plan_warns_of_an_undo(cluster, shop):
 
     shop.start(order)
     flags = "--rerun=ship", "--dry-run", "--output=json", "--addrs", cluster.addrs[0]
-    assert re.search("may have undone it.*refund", cli("job", "continue", shop.job.id, *flags))
+    assert re.search("undone the failed call.*refund", cli("job", "continue", shop.job.id, *flags))
     shop.rerun("ship")
     assert shop.finish() == ["ship"]
 

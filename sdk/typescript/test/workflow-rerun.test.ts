@@ -391,7 +391,7 @@ test("the plan warns of an undo that has followed the failure", async () => {
     await service.step(run, "ship").catch(() => service.step(run, "refund").then(decline));
   });
   const preview = await call(h.node, "PreviewContinue", { process_id: id, how: { rerun: { names: ["ship"] } } });
-  assert.match(preview, /may have undone it.*refund/);
+  assert.match(preview, /have undone the failed call.*refund/);
   await rerun(id, "ship");
   await completesWith(id, ["ship"]);
 });

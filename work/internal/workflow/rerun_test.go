@@ -271,7 +271,7 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.failAndRepair(batch(step("charge", works), withUndo(ship, step("refund", works))))
 		preview, err := x.r.PreviewContinue(x.Context(), x.id, rerun("ship"))
 		x.must(err)
-		x.contains(preview.Plan.Warnings, "may have undone it", `"refund"`)
+		x.contains(preview.Plan.Warnings, "have undone the failed call", `"refund"`)
 		x.reruns("ship", "ship")
 	})
 }

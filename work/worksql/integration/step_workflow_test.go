@@ -5,6 +5,7 @@ package integration_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,8 +77,15 @@ func workflowRerunsCommittedStep(j *stepJob) {
 	})
 	j.fails("partial", "")
 
-	// The row exists for the relay's grace period. TestRerun_StepWhoseRowMayBeDeleted covers a later rerun.
-	j.resume(registry.Continuation{Rerun: &registry.Rerun{Names: []string{"pay", "debit"}}})
+	how := registry.Continuation{Rerun: &registry.Rerun{Names: []string{"pay", "debit"}}}
+	// A relay may delete the row at any time from now on, so the operator must vouch for it.
+	_, err := j.r.(registry.Outboxes).AcquireOutbox(j.Context(), registry.OutboxClaim{Name: "app", DatabaseID: "db", Holder: "relay", TTLMs: 10_000})
+	mustSucceed(j.T, err)
+	if _, err := j.r.(registry.Lives).ContinueProcess(j.Context(), j.id, how); err == nil || !strings.Contains(err.Error(), "would commit again") {
+		j.Fatalf("got %v, want a rejection", err)
+	}
+	how.IncludeOnce = true
+	j.resume(how)
 	j.completes("1")
 	j.wrote(1, 1)
 }

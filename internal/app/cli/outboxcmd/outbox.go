@@ -65,7 +65,7 @@ database from submitting its jobs again. If the change is intended, run it once 
 	cmd.Flags().String("from", "", "the `URL` of the application's database (default $"+urlEnv+")")
 	cmd.Flags().StringVar(&config.Name, "name", outbox.DefaultName, "the `name` of the outbox in the cluster")
 	cmd.Flags().BoolVar(&config.Adopt, "adopt", false, "bind the database and the outbox to each other, even if either belongs to something else")
-	cmd.Flags().DurationVar(&config.StepGrace, "step-grace", rules.DefaultStepGrace, "keep the result of a SQL step this long after its job last needed it; at least 1m, and longer than you keep backups of the cluster")
+	cmd.Flags().DurationVar(&config.StepGrace, "step-grace", outbox.DefaultStepGrace, "keep the result of a SQL step this long after its job last needed it; at least 1m, and longer than you keep backups of the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := rules.ValidateOutboxName("--name", config.Name); err != nil {
 			return cmdline.BadFlag("--name", err)
