@@ -144,6 +144,8 @@ func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, b
 // takeover returns the command with which this node starts its term. In a new cluster it also
 // carries the bootstrap record, unless an earlier leader has committed that.
 func (n *Node) takeover() *fsm.Takeover {
+	// A single node can elect itself as soon as it has its first log entry, before its identity has the record.
+	n.identity.awaitBound()
 	clusterID, founding := n.identity.founding()
 	t := &fsm.Takeover{Proposer: n.config.ID, ClusterID: clusterID, Floor: n.config.FencingFloor}
 	at := n.replica.position()

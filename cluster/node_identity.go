@@ -46,6 +46,8 @@ type Identity struct {
 	// greeted wakes handshakeLoop after an untrusted greeting, so that its sender is contacted at
 	// its own address.
 	greeted chan struct{}
+	// bound is closed when belong returns. It is nil unless this process has called belong.
+	bound chan struct{}
 }
 
 // Founding is the bootstrap record of a cluster. All initial members agree on it and store it.
@@ -154,7 +156,10 @@ func (i *Identity) founding() (clusterID string, founding *Founding) {
 // belong binds the data directory to a cluster. It calls begin after persisting that, and before
 // advertising it. If the node crashes in between, the next start does the work of begin.
 func (i *Identity) belong(clusterSecret string, founding *Founding, begin func() error) error {
+	bound := make(chan struct{})
+	defer close(bound)
 	i.mu.Lock()
+	i.bound = bound
 	record := i.record
 	i.mu.Unlock()
 	clusterID := clusterIDOf(clusterSecret)
@@ -172,6 +177,16 @@ func (i *Identity) belong(clusterSecret string, founding *Founding, begin func()
 	defer i.mu.Unlock()
 	i.record = record
 	return nil
+}
+
+// awaitBound waits for a call of belong that is in progress.
+func (i *Identity) awaitBound() {
+	i.mu.Lock()
+	bound := i.bound
+	i.mu.Unlock()
+	if bound != nil {
+		<-bound
+	}
 }
 
 // checkState rejects a state that belongs to a different cluster than the data directory.

@@ -7,8 +7,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/fsm"
 )
 
 func newTestIdentity(t *testing.T, nodeID string) (*Identity, raft.StableStore) {
@@ -86,6 +89,22 @@ func TestIdentity(t *testing.T) {
 		mustRefuse(t, i.checkState("d"), "the state belongs to cluster d")
 		if err := errors.Join(i.checkState(clusterIDOf("c")), i.checkState("")); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestTakeover_DuringTheBootstrapHasItsRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		identity, _ := newTestIdentity(t, "n1")
+		n := &Node{env: new(env), identity: identity, replica: &replica{machine: fsm.NewMachine()}}
+		takeovers := make(chan *fsm.Takeover, 1)
+		err := identity.belong("c", &Founding{First: 7}, func() error {
+			go func() { takeovers <- n.takeover() }()
+			synctest.Wait()
+			return nil
+		})
+		if got := <-takeovers; err != nil || got.ClusterID != clusterIDOf("c") || got.Floor != 7 {
+			t.Errorf("got %+v and %v", got, err)
 		}
 	})
 }
