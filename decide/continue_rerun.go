@@ -55,8 +55,8 @@ func (p *plan) checkRerunTimers(life *fsm.Life, j *journal.Plan) *lifeRefusal {
 // checkRerunRows rejects a finished step whose row an outbox relay may have deleted. Only that row keeps a
 // SQL step from committing twice, and the cluster knows neither which steps those are nor which rows are left.
 func (p *plan) checkRerunRows(j *journal.Plan) *lifeRefusal {
-	step := j.RerunResult()
-	if step == "" || p.how.IncludeOnce {
+	steps := j.RerunResults()
+	if len(steps) == 0 || p.how.IncludeOnce {
 		return nil
 	}
 	var hasRelay bool
@@ -64,7 +64,9 @@ func (p *plan) checkRerunRows(j *journal.Plan) *lifeRefusal {
 	if !hasRelay {
 		return nil
 	}
-	advice := fmt.Sprintf("would repeat the finished step %q. If that is a SQL step, an outbox relay may have deleted its stored result, and it would commit again. "+
-		"If it is another step, or first succeeded within the relay's --step-grace, add --include-once, which also lets at-most-once steps run again", step)
+	advice := fmt.Sprintf("would repeat finished steps: %s. A SQL step among them would commit again if an outbox relay has deleted its stored result. "+
+		"If none is a SQL step, or the job was first submitted within the relay's --step-grace, add --include-once, which also lets at-most-once steps run again. "+
+		"Otherwise, do not name the SQL steps. If their arguments then stall the job, use `job release --lenient`, "+
+		"unless the job has undone its work: that needs `job cancel --force` and `job restart`", rules.QuoteNames(steps))
 	return &lifeRefusal{reason: refusedOnce, advice: advice}
 }

@@ -136,13 +136,14 @@ func TestPreviewBulk_RerunNeedsItsFormat(t *testing.T) {
 func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
 	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
 	outcomes := []journal.Entry{failureAt("pay", ""), {Kind: journal.KindResult, Path: "book", Value: registry.JSON("1")}}
+	outcomes = append(outcomes, journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")})
 	f.failWorkflow("flow", outcomes...)
-	how := rerunOf("pay", "book")
+	how := rerunOf("pay", "book", "mail")
 	f.must(f.PreviewContinue(t.Context(), "flow", how)) // only a relay deletes rows
 
 	f.must(f.AcquireOutbox(t.Context(), shopClaim))
 	f.must(f.PreviewContinue(t.Context(), "flow", rerunOf("pay")))
-	if _, err := f.ContinueProcess(t.Context(), "flow", how); !strings.Contains(fmt.Sprint(err), "would commit again") {
+	if _, err := f.ContinueProcess(t.Context(), "flow", how); !strings.Contains(fmt.Sprint(err), `"book", "mail". A SQL step among them would commit again`) {
 		t.Fatalf("got %v", err)
 	}
 	how.IncludeOnce = true

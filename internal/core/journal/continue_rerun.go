@@ -159,12 +159,12 @@ func (p workflowPlan) findReopened(v verdict) *RerunProblem {
 	return nil
 }
 
-// RerunResult returns a named step that has succeeded and runs again, or "".
-func (p *Plan) RerunResult() string {
+// RerunResults returns the named steps that have succeeded and run again.
+func (p *Plan) RerunResults() (steps []string) {
 	for _, event := range p.events {
 		if event.matched && event.Entry.Kind == KindResult {
-			return event.label()
+			steps = append(steps, event.label())
 		}
 	}
-	return ""
+	return steps
 }

@@ -144,7 +144,7 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 		})
 	} else if p.obstacle != "" && !p.NewKeys {
 		warnings = append(warnings, fmt.Sprintf("The workflow may have called %q in response to its error. "+
-			"If that has undone its work, the job needs a restart.", p.obstacle.String()))
+			"If that has undone its work, the job needs a restart. If later names or branches depend on run.now(), new calls may repeat finished work.", p.obstacle.String()))
 	}
 	if overdue := p.OverdueTimers(); len(overdue) > 0 && p.workflow {
 		warnings = append(warnings, "If a call that runs again is in a race with an overdue timer, the timer wins. "+
@@ -157,7 +157,7 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 		warn("Finished steps or spawned children can run again with new idempotency keys, so their effects may happen twice", (*plannedCall).repeatsEffect)
 	} else if p.workflow {
 		warn("Finished steps run again with their old idempotency keys, so a provider may drop them as duplicates, "+
-			"and within the relay's --step-grace, a SQL step that has committed returns its stored result", (*plannedCall).repeatsEffect)
+			"and a SQL step that has committed returns its stored result within the relay's --step-grace, but commits again after it", (*plannedCall).repeatsEffect)
 	}
 	return warnings
 }

@@ -143,7 +143,8 @@ or retry that the reason refers to. The reasons are:
   recovered         it stopped matching --stuck or --code before the operation reached it
   event_refused     its event log rejected the cancellation request
   once              it, or a step that would rerun, must run at most once: see --include-once.
-                    With --rerun and an outbox, also a named step that has succeeded
+                    With --rerun and an outbox, also a named step that has succeeded. A SQL
+                    step may commit again, so first continue the oldest by ID with --dry-run
   externally_owned  no worker would run it
   no_such_step      it has no result for the step given by --from, or no match for a --rerun
   needs_from        it needs another --from or --rerun: continue it by ID with --dry-run to see why
