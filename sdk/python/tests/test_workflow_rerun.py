@@ -11,6 +11,7 @@ import pytest
 from support import cli, error, eventually, failure, forever, proxy
 
 from holdfast_sdk import Backoff, ClusterError, Holdfast, PermanentError, StepError
+from holdfast_sdk.testing import Cluster
 
 PEOPLE = range(5)
 UNLUCKY = (1, 3)
@@ -97,9 +98,21 @@ class Shop:
         return {name for name, keys in self._keys.items() if len(keys) > 1}
 
 
+@pytest.fixture(scope="module")
+def without_outbox():
+    """The shared cluster has the outboxes of other tests, which restrict a rerun."""
+    with Cluster() as cluster:
+        yield cluster
+
+
 @pytest.fixture
-def shop(cluster, app, kind):
-    return Shop(cluster, app, kind)
+def app(without_outbox):
+    return Holdfast(without_outbox.urls)
+
+
+@pytest.fixture
+def shop(without_outbox, app, kind):
+    return Shop(without_outbox, app, kind)
 
 
 async def succeeds(call):
@@ -424,7 +437,7 @@ def test_a_call_that_was_given_up_is_reopened_only_by_its_name(shop):
     assert shop.finish() == ["reserve", "card"]
 
 
-def test_the_plan_warns_of_an_undo(cluster, shop):
+def test_the_plan_warns_of_an_undo(without_outbox, shop):
     async def order(run):
         await shop.step(run, "charge")
         if not await succeeds(shop.step(run, "ship", fails=True)):
@@ -432,7 +445,7 @@ def test_the_plan_warns_of_an_undo(cluster, shop):
             raise PermanentError("not_shipped")
 
     shop.start(order)
-    flags = "--rerun=ship", "--dry-run", "--output=json", "--addrs", cluster.addrs[0]
+    flags = "--rerun=ship", "--dry-run", "--output=json", "--addrs", without_outbox.addrs[0]
     assert re.search("undone the failed call.*refund", cli("job", "continue", shop.job.id, *flags))
     shop.rerun("ship")
     assert shop.finish() == ["ship"]
@@ -476,14 +489,18 @@ def test_at_most_once_steps_need_include_once(shop):
     assert shop.finish() == ["pay 1", "pay 3"]
 
 
-def test_a_named_sql_step_returns_its_stored_result(shop, db):
+def test_a_named_sql_step_returns_its_stored_result(cluster, kind, db):
+    shop = Shop(cluster, Holdfast(cluster.urls), kind)
+
     async def payroll(run):
         paid = await shop.payroll(run)
         booked = await db.step(run, "book", lambda tx: tx.book(sum(paid)))
         conclude(*paid, booked == 3)
 
     shop.start(payroll)
-    shop.rerun("pay *", "book")
+    with pytest.raises(ClusterError, match="would commit again"):
+        shop.rerun("pay *", "book")
+    shop.rerun("pay *", "book", include_once=True)
     shop.finish()
     assert db.booked() == [3]
 
