@@ -152,6 +152,16 @@ func TestSummary_CountsAndWarnings(t *testing.T) {
 	}
 }
 
+func TestSummary_WarnsOfALaterTime(t *testing.T) {
+	for _, how := range []registry.Continuation{rerunOf("b"), {From: FromEnd}} {
+		entries, verdict, _ := markedJournal("result a; turns a; !failure b; turns b; result c; turns c")
+		warnings := planOf(t, endedWorkflow("c", verdict...), how, entries...).Summary().Warnings
+		if !strings.Contains(fmt.Sprint(warnings), "depend on run.now()") {
+			t.Errorf("%+v: got %q", how, warnings)
+		}
+	}
+}
+
 func TestSummary_CountsBeyondItsLists(t *testing.T) {
 	var entries []Entry
 	for i := range 150 {

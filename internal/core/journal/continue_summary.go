@@ -137,7 +137,7 @@ func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
 	}
 	if failure := p.firstHandledFailure(); failure != nil {
 		text := fmt.Sprintf("Calls followed the failure of %q. If their names or branches depend on run.now(), new calls may repeat their work. "+
-			"They may also have undone the failed call, replaced it or used its outcome", failure.label())
+			"The calls that followed may also have undone the failed call, replaced it or used its outcome", failure.label())
 		warn(text, func(c *plannedCall) bool { return c.mayReactTo(failure) })
 		warn("These questions keep their answers, even if the repair changes what they were about", func(c *plannedCall) bool {
 			return c.latest.Entry.Kind == KindAnswered && !c.discarded && c.mayReactTo(failure)
