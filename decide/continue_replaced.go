@@ -171,7 +171,11 @@ func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry
 		return err
 	}
 	var source *fsm.Life
-	machine.Read(func(v fsm.View) { source = v.SourceOfCopy(job) })
+	var copiesHaveChildren bool
+	machine.Read(func(v fsm.View) {
+		source = v.SourceOfCopy(job)
+		copiesHaveChildren = v.CopiesHaveChildren(job.Provenance.CausedBy.ProcessID)
+	})
 	if source == nil {
 		return nil
 	}
@@ -179,7 +183,11 @@ func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry
 	if refusal := plan.checkSuperseded(source); refusal != nil {
 		return supersededCopyError(source, refusal)
 	}
-	for _, member := range plan.familyOf(source) {
+	members := []*fsm.Life{source} // it is the original, if that is unsuccessful
+	if copiesHaveChildren || originalID(source) != job.Provenance.CausedBy.ProcessID {
+		members = plan.familyOf(source)
+	}
+	for _, member := range members {
 		record := machine.Process(member.ID)
 		if record == nil || record.Descendants == nil || record.Descendants.Running == 0 {
 			continue

@@ -176,6 +176,8 @@ func (c *consistency) trees() {
 	s, again := c.state, newTrees()
 	s.processes.Scan(func(id string, p *process) bool {
 		again.waitBytes += p.waitMemory()
+		again.moveInCopies(nil, p)
+		move(again.finished, finishedKey{}, p.finishedKey())
 		if p.causeID() != "" {
 			again.caused.Set(causeKey{p.causeID(), id})
 		}
@@ -200,6 +202,8 @@ func (c *consistency) trees() {
 		return true
 	})
 	t := &s.trees
+	c.want(slices.Equal(t.copies.Items(), again.copies.Items()), "the lists of copies have %d entries, of %d, or wrong ones", t.copies.Len(), again.copies.Len())
+	c.want(slices.Equal(t.finished.Items(), again.finished.Items()), "%d finished children are indexed, of %d, or wrong ones", t.finished.Len(), again.finished.Len())
 	c.want(slices.Equal(t.caused.Items(), again.caused.Items()), "%d processes are indexed by cause, of %d", t.caused.Len(), again.caused.Len())
 	c.want(slices.Equal(t.children.Items(), again.children.Items()), "%d children are indexed, of %d, or at the wrong stage", t.children.Len(), again.children.Len())
 	c.want(slices.Equal(t.stopping.Keys(), again.stopping.Keys()), "the families to cancel are %v, want %v", t.stopping.Keys(), again.stopping.Keys())

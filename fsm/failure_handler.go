@@ -208,13 +208,21 @@ func (s *state) openHandlerIn(p *process) (failed *process) {
 	return failed
 }
 
+// possibleBlockers returns a list with every copy of a job that is a failure job or has an open handler in its tree.
+func (s *state) possibleBlockers(originalID string) copyList {
+	if (View{state: s}).CopiesHaveChildren(originalID) {
+		return allCopies
+	}
+	return blockingCopies
+}
+
 // repairBlocker returns the job whose open handler a repair of p must wait for, or nil. That handler
 // would otherwise mark work as failed which the repair has just done.
 func (s *state) repairBlocker(p *process) *process {
 	if s.handlers.open == 0 {
 		return nil
 	}
-	for member := range s.retryFamily(p.originalID(), p.common.Identity.Kind) {
+	for member := range s.retryFamily(p.originalID(), p.common.Identity.Kind, s.possibleBlockers(p.originalID())) {
 		if failed := s.openHandlerIn(member); failed != nil {
 			return failed
 		}
@@ -258,8 +266,7 @@ func (c *RegisterProcess) prepareCopy(s *state, command Command) (*RegisterProce
 	if s.Format < 5 || cause == nil || r.Parent != nil || !strings.HasPrefix(r.ID, cause.ProcessID+rules.RetryMark) {
 		return c, nil
 	}
-	prepared := *c
-	for member := range s.retryFamily(cause.ProcessID, r.Identity.Kind) {
+	for member := range s.retryFamily(cause.ProcessID, r.Identity.Kind, s.possibleBlockers(cause.ProcessID)) {
 		if member.failureOf() != nil {
 			return nil, rules.FailureJobCopied(member.id)
 		}
@@ -270,7 +277,13 @@ func (c *RegisterProcess) prepareCopy(s *state, command Command) (*RegisterProce
 			}
 			return nil, refuse(registry.CodeBusy, fields).Refusal
 		}
-		prepared.Registration.OnFailure = cmp.Or(prepared.Registration.OnFailure, member.common.OnFailure)
+	}
+	prepared := *c
+	for member := range s.retryFamily(cause.ProcessID, r.Identity.Kind, handledCopies) {
+		if member.common.OnFailure != "" {
+			prepared.Registration.OnFailure = cmp.Or(r.OnFailure, member.common.OnFailure)
+			break
+		}
 	}
 	command.Body = &prepared
 	return &prepared, s.checkCaller(command)

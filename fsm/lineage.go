@@ -179,14 +179,17 @@ func (s *state) joinAsChild(p, parent *process) {
 func (s *state) sourceOf(p *process) *process {
 	var newest, sameInput *process
 	input := p.Registration().Input.Metadata
-	for other := range s.retryFamily(p.causeID(), p.common.Identity.Kind) {
+	for other := range s.retryFamily(p.causeID(), p.common.Identity.Kind, newestUnsuccessful) {
+		if sameInput != nil && other.life <= sameInput.life {
+			break
+		}
 		if !other.unsuccessful() {
 			continue
 		}
 		if newest == nil || other.life > newest.life {
 			newest = other
 		}
-		if (sameInput == nil || other.life > sameInput.life) && bytes.Equal(other.Registration().Input.Metadata, input) {
+		if bytes.Equal(other.Registration().Input.Metadata, input) {
 			sameInput = other
 		}
 	}

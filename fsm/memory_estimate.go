@@ -104,7 +104,7 @@ func (l *lines) memory() int {
 }
 
 func (t *trees) memory() int {
-	return (t.caused.Len()+t.children.Len()+len(t.descendants))*treeEntryBytes + t.waitBytes
+	return (t.caused.Len()+t.children.Len()+t.copies.Len()+len(t.descendants))*treeEntryBytes + t.waitBytes
 }
 
 func (x *keyIndex) memory() int { return (x.holders.Len() + x.waits.Len()) * keyEntryBytes }

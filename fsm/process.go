@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -232,7 +233,14 @@ func (v View) ListProcessesAt(filter registry.ProcessListFilter, request registr
 	first := max(pager.after, filter.IDPrefix)
 	// Children and running records have indexes of their own, so that a long history does not
 	// slow their lists down.
-	if filter.CausedBy != "" {
+	if ids, ok := v.state.finishedSince(filter.CausedBy, filter.EndedSinceMs); ok {
+		start, _ := slices.BinarySearch(ids, first)
+		for _, id := range ids[start:] {
+			if p, _ := v.state.processes.Get(id); id != pager.after && !examine(p) {
+				break
+			}
+		}
+	} else if filter.CausedBy != "" {
 		v.state.trees.caused.Ascend(causeKey{filter.CausedBy, first}, func(key causeKey) bool {
 			if key.causeID != filter.CausedBy {
 				return false

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -61,7 +60,7 @@ func (p *process) originalID() string {
 
 // retryRival returns the original or a copy of it that has the kind, and is running or has completed.
 func (s *state) retryRival(originalID, kind string) *process {
-	for p := range s.retryFamily(originalID, kind) {
+	for p := range s.retryFamily(originalID, kind, rivalCopies) {
 		if !p.unsuccessful() {
 			return p
 		}
@@ -69,8 +68,8 @@ func (s *state) retryRival(originalID, kind string) *process {
 	return nil
 }
 
-// retryFamily iterates over the original and its copies, as far as they exist and have the kind.
-func (s *state) retryFamily(originalID, kind string) iter.Seq[*process] {
+// retryFamily iterates over the original and then a list of its copies, as far as they exist and have the kind.
+func (s *state) retryFamily(originalID, kind string, list copyList) iter.Seq[*process] {
 	return func(yield func(*process) bool) {
 		var firstLife uint64
 		if original, ok := s.processes.Get(originalID); ok {
@@ -79,15 +78,12 @@ func (s *state) retryFamily(originalID, kind string) iter.Seq[*process] {
 			}
 			firstLife = original.firstLife()
 		}
-		prefix := originalID + rules.RetryMark
-		s.processes.Ascend(prefix, func(id string, p *process) bool {
-			if !strings.HasPrefix(id, prefix) {
-				return false
-			}
+		for p := range s.copiesIn(list, originalID) {
 			// An older copy belongs to a pruned process with the same ID.
-			member := p.causeID() == originalID && p.life >= firstLife && p.common.Identity.Kind == kind
-			return !member || yield(p)
-		})
+			if p.life >= firstLife && p.common.Identity.Kind == kind && !yield(p) {
+				return
+			}
+		}
 	}
 }
 
@@ -100,8 +96,11 @@ func (s *state) passSignalsToCopy(p *process) *process {
 	}
 	var source *process
 	input := p.Registration().Input.Metadata
-	for other := range s.retryFamily(p.causeID(), p.common.Identity.Kind) {
-		if other.inbox == nil || !other.unsuccessful() || source != nil && other.life < source.life {
+	for other := range s.retryFamily(p.causeID(), p.common.Identity.Kind, newestWithInbox) {
+		if source != nil && other.life < source.life {
+			break
+		}
+		if other.inbox == nil || !other.unsuccessful() {
 			continue
 		}
 		if other.mergeName() == p.mergeName() && bytes.Equal(other.Registration().Input.Metadata, input) {
@@ -127,7 +126,7 @@ func (v View) SourceOfCopy(r *registry.ProcessRegistration) *Life {
 	if p, _ := v.state.registered(r); p != nil {
 		return nil
 	}
-	for p := range v.state.retryFamily(r.Provenance.CausedBy.ProcessID, r.Identity.Kind) {
+	for p := range v.state.retryFamily(r.Provenance.CausedBy.ProcessID, r.Identity.Kind, allCopies) {
 		if p.unsuccessful() {
 			return v.Life(p.id)
 		}
@@ -148,7 +147,7 @@ func (v View) NewerCopyRanOnce(id string) string {
 	if !ok {
 		return ""
 	}
-	for other := range v.state.retryFamily(p.originalID(), p.common.Identity.Kind) {
+	for other := range v.state.retryFamily(p.originalID(), p.common.Identity.Kind, onceStepCopies) {
 		if other.ranOnce && other.life > p.life {
 			return other.id
 		}

@@ -8,10 +8,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// countingTable counts the rows that ascending scans visit.
+// countingTable counts the rows that ascending scans visit, and those that are looked up.
 type countingTable struct {
 	orderedMap[string, *process]
-	visited int
+	visited, lookups int
+}
+
+func (c *countingTable) Get(id string) (*process, bool) {
+	c.lookups++
+	return c.orderedMap.Get(id)
 }
 
 func (c *countingTable) Ascend(pivot string, yield func(string, *process) bool) {

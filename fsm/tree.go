@@ -17,6 +17,10 @@ type trees struct {
 	caused tree[causeKey]
 	// children has the attached ones.
 	children tree[childKey]
+	// finished has those of caused that have finished, by time.
+	finished tree[finishedKey]
+	// copies has the lists of the copies that retries have made.
+	copies tree[copyKey]
 	// tasks has the processes that a spawn can replace.
 	tasks tree[taskKey]
 	// stopping has the families with a child to cancel, and orphaned those with a finished child
@@ -60,7 +64,7 @@ func newTrees() trees {
 		children: newTree(func(a, b childKey) bool {
 			return cmp.Or(cmp.Compare(a.family, b.family), cmp.Compare(a.stage, b.stage), cmp.Compare(a.life, b.life), strings.Compare(a.id, b.id)) < 0
 		}),
-		tasks:    newTree(taskKey.less),
+		tasks: newTree(taskKey.less), finished: newTree(finishedKey.less), copies: newTree(copyKey.less),
 		stopping: newOrderedMap[uint64, struct{}](), orphaned: newOrderedMap[uint64, struct{}](),
 		descendants: make(map[uint64]registry.TreeCounts), pins: make(map[uint64]int),
 	}
@@ -150,6 +154,8 @@ func (p *process) childKey() childKey {
 func (s *state) moveInTrees(old, p *process) {
 	t, some := &s.trees, either(old, p)
 	t.moveInTasks(old, p)
+	t.moveInCopies(old, p)
+	move(t.finished, old.finishedKey(), p.finishedKey())
 	t.waitBytes += p.waitMemory() - old.waitMemory()
 	if key := (causeKey{some.causeID(), some.id}); key.causeID != "" && old == nil {
 		t.caused.Set(key)

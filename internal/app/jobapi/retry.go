@@ -8,8 +8,10 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -31,10 +33,10 @@ func (s *Service) RetryJob(ctx context.Context, in *pb.RetryJobRequest) (*pb.Ret
 	}
 	sum := sha256.Sum256([]byte(cmp.Or(in.RequestId, rand.Text())))
 	key := "retry:" + hex.EncodeToString(sum[:16])
-	if out, err := s.earlierResponse(ctx, &job, key); out != nil || err != nil {
+	noted := &notedRetry{Node: s.node, key: key, reason: in.Reason}
+	if out, err := s.earlierResponse(ctx, &job, noted); out != nil || err != nil {
 		return out, err
 	}
-	noted := &notedRetry{Node: s.node, key: key, reason: in.Reason}
 	retry := jobs.Retry{
 		Registry: noted, Register: noted.register, CopyInput: s.copyInput, UnreadSignals: s.unreadSignals,
 		Again: in.Again, IncludeOnce: in.IncludeOnce, Suffix: hex.EncodeToString(sum[:4]),
@@ -72,8 +74,8 @@ func (s *Service) unreadSignals(ctx context.Context, job *registry.ProcessRecord
 // earlierResponse returns nil unless the request has been applied before. The job that it has started may
 // have failed since, and must not be copied by a repeat. The copy of a completed job needs no such
 // search, because its ID follows from the request's.
-func (s *Service) earlierResponse(ctx context.Context, job *registry.ProcessRecord, key string) (*pb.RetryJobResponse, error) {
-	family, err := jobs.FamilyOf(ctx, s.node, job)
+func (s *Service) earlierResponse(ctx context.Context, job *registry.ProcessRecord, noted *notedRetry) (*pb.RetryJobResponse, error) {
+	family, err := jobs.FamilyOf(ctx, noted, job)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +87,7 @@ func (s *Service) earlierResponse(ctx context.Context, job *registry.ProcessReco
 			return nil, err
 		}
 		for event := range log.Events() {
-			if event.ReplayKey == key {
+			if event.ReplayKey == noted.key {
 				var note retryNote
 				err := json.Unmarshal(event.Payload, &note)
 				return &pb.RetryJobResponse{Job: jobOf(&member), Warnings: note.Warnings}, err
@@ -112,6 +114,22 @@ func (n *notedRetry) ListProcesses(ctx context.Context, filter registry.ProcessL
 	options := registry.OptionsFrom(ctx)
 	options.Caller = nil
 	return n.Node.ListProcesses(registry.WithOptions(ctx, options), filter, page)
+}
+
+// DecisiveCopies implements [jobs.CopyIndex].
+func (n *notedRetry) DecisiveCopies(ctx context.Context, job *registry.ProcessRecord, originalID string) (copies []registry.ProcessRecord, ok bool, err error) {
+	err = n.Read(ctx, func(v fsm.View) {
+		ok = !v.CopiesHaveChildren(originalID)
+		ids := append(v.DecisiveCopies(originalID, job.Identity.Kind, n.key), job.ID)
+		slices.Sort(ids)
+		for _, id := range slices.Compact(ids) {
+			if record := v.Process(id); record != nil && id != originalID {
+				record.View = &registry.ProcessView{RanOnce: v.RanOnce(id)} // a retry reads nothing else of it
+				copies = append(copies, *record)
+			}
+		}
+	})
+	return copies, ok, err
 }
 
 func (n *notedRetry) UpdateProcess(ctx context.Context, id string, change registry.ProcessUpdate) (registry.ProcessRecord, error) {

@@ -34,3 +34,21 @@ func TestRetryJob_SkipsAnIDThatIsTaken(t *testing.T) {
 	a.call("CancelJob", `{"job_id": "j"}`)
 	a.twice("RetryJob", `{"job_id": "j"}`).has(`{"job": {"id": "j-retry-2", "duplicate": true}}`)
 }
+
+func TestRetryJob_FindsWhatMattersAmongManyCopies(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", `, "once": true`)
+	a.call("CancelJob", `{"job_id": "j"}`)
+	for number := 1; number <= 11; number++ {
+		a.call("RetryJob", `{"job_id": "j", "request_id": "r%d", "include_once": true}`, number).has(`{"job": {"id": "j-retry-%d"}}`, number)
+		if number == 3 {
+			x := a.poll()
+			x.advance(`"records": []`)
+			x.finish(`"failure": {"code": "down"}`)
+		} else {
+			a.call("CancelJob", `{"job_id": "j-retry-%d"}`, number)
+		}
+	}
+	a.call("RetryJob", `{"job_id": "j", "request_id": "r5"}`).has(`{"job": {"id": "j-retry-5"}}`)
+	a.call("RetryJob", `{"job_id": "j-retry-7"}`).has(`{"code": "InvalidArgument"}`) // the third has started
+}

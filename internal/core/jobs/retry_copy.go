@@ -328,11 +328,26 @@ func StartedOnceJob(ctx context.Context, list ListProcesses, job *registry.Proce
 
 // Family is a job that did not succeed, and the copies that retries have made of it.
 type Family struct {
-	// Members are those that still exist, beginning with the original.
+	// Members are those that still exist, beginning with the original. A [CopyIndex] leaves out most copies.
 	Members    []registry.ProcessRecord
 	originalID string
 	// highest is the highest number of a copy. Earlier ones may have been deleted.
 	highest uint64
+}
+
+// CopyIndex is implemented by a registry that can spare a retry the list of all copies.
+type CopyIndex interface {
+	// DecisiveCopies returns the copies on which the retry of a job depends, by ID, or false if all of them matter.
+	DecisiveCopies(ctx context.Context, job *registry.ProcessRecord, originalID string) ([]registry.ProcessRecord, bool, error)
+}
+
+func copiesOf(ctx context.Context, r registry.Processes, job *registry.ProcessRecord, originalID string) ([]registry.ProcessRecord, error) {
+	if index, ok := r.(CopyIndex); ok {
+		if copies, ok, err := index.DecisiveCopies(ctx, job, originalID); ok || err != nil {
+			return copies, err
+		}
+	}
+	return registry.Collect(ctx, ListProcesses(r.ListProcesses).causedBy(originalID, originalID+rules.RetryMark))
 }
 
 // FamilyOf returns the family of a job, which is its original or one of its copies.
@@ -353,10 +368,11 @@ func FamilyOf(ctx context.Context, r registry.Processes, job *registry.ProcessRe
 		firstLife = original.PastLives[0].Life
 	}
 	prefix := family.originalID + rules.RetryMark
-	for copied, err := range registry.Each(ctx, ListProcesses(r.ListProcesses).causedBy(family.originalID, prefix)) {
-		if err != nil {
-			return Family{}, err
-		}
+	copies, err := copiesOf(ctx, r, job, family.originalID)
+	if err != nil {
+		return Family{}, err
+	}
+	for _, copied := range copies {
 		// An older copy belongs to a deleted job with the same ID.
 		if copied.ID == job.ID || copied.Life > firstLife && copied.Identity.Kind == job.Identity.Kind {
 			family.Members = append(family.Members, copied)

@@ -40,7 +40,7 @@ var reached = map[string]string{
 		MaxTokens=10000 MaxWakeTargetsPerSession=10000 SessionKeptMs=60000 SessionTTLMs=900000
 		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432 MaxArchiveAdvance=10000`,
 	"the core event types are fixed by spec 4.1": `
-		EventCancelRequested="process.cancel_requested" EventCompleted="process.completed" EventFailed="process.failed" EventCancelled="process.cancelled" EventAbandoned="process.abandoned"
+		EventCancelRequested="process.cancel_requested" EventCompleted="process.completed" EventFailed="process.failed" EventCancelled="process.cancelled" EventAbandoned="process.abandoned" EventResumed="process.resumed"
 		CompleteEventTypes DeclaredEventTypes`,
 	"spec A28 fixes the backoff and the codes of failures": `
 		BackoffMs FailuresInARow FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
