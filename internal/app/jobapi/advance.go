@@ -89,7 +89,7 @@ func (d *advance) run(ctx context.Context) error {
 		}
 	}
 	for try := 1; ; try++ {
-		if try > 1 || slices.ContainsFunc(d.in.Waits, isNoPermit) || slices.ContainsFunc(d.in.Records, needsJournal) {
+		if try > 1 || d.in.Omitted != nil || slices.ContainsFunc(d.in.Waits, isNoPermit) || slices.ContainsFunc(d.in.Records, needsJournal) {
 			if err := d.loadJournal(ctx); err != nil {
 				return err
 			}

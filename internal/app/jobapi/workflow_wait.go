@@ -25,12 +25,17 @@ type workflowWaits struct {
 
 type openWait struct {
 	request *pb.JobWait
+	// index is its position in the request.
+	index int
 	progress
 }
 
 // waitInWorkflow responds to the waits of a workflow, and suspends it if none is ready.
 func (d *advance) waitInWorkflow(ctx context.Context) error {
 	pending := d.newSuspension()
+	if err := pending.beginOutlook(ctx); err != nil {
+		return err
+	}
 	if d.replay != nil { // a signal may have come in time while a long journal was parsed
 		if err := d.updateJournal(ctx); err != nil {
 			return err
@@ -43,12 +48,16 @@ func (d *advance) waitInWorkflow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	arrivals, err := pending.addArrivals(ctx)
+	if err != nil || d.status.Outlook != nil { // the worker has to list all its waits
+		return err
+	}
 	// This follows the reads of the children, whom a cancellation ends too.
 	if err := d.refresh(ctx); err != nil || d.hasNewsOfStop() {
 		d.status.RecheckMs = pollMs
 		return err
 	}
-	d.offerFirst(waits.open, pending)
+	d.offerFirst(waits.open, arrivals, pending)
 	if len(waits.permits) > 0 {
 		denied, err := d.acquire(ctx, waits.permits, pending)
 		if err != nil {
@@ -75,7 +84,7 @@ func (d *advance) skipRejected(ctx context.Context) error {
 	seen := make(map[journal.Path]bool)
 	for _, w := range d.in.Waits {
 		path := journal.Path(w.Path)
-		if w.Rejection == "" || w.Permit != nil || seen[path] || d.replay.Outcome(path) != nil {
+		if w.Rejection == "" || w.Permit != nil || w.NotBefore != "" || seen[path] || d.replay.Outcome(path) != nil {
 			continue
 		}
 		seen[path] = true
@@ -115,7 +124,15 @@ func (d *advance) checkWorkflowWaits(ctx context.Context) (waits workflowWaits, 
 		group uint32
 	}
 	seen := make(map[member]bool, len(d.in.Waits))
-	for _, w := range d.in.Waits {
+	for i, w := range d.in.Waits {
+		if w.NotBefore != "" {
+			p, err := d.checkPlaceholder(w.NotBefore)
+			if err != nil {
+				return waits, err
+			}
+			waits.open = append(waits.open, openWait{w, i, p})
+			continue
+		}
 		path := journal.Path(w.Path)
 		if seen[member{path, w.Group}] {
 			continue
@@ -133,7 +150,7 @@ func (d *advance) checkWorkflowWaits(ctx context.Context) (waits workflowWaits, 
 			waits.over = append(waits.over, p)
 			p = progress{} // its group is not ready before the worker has acted on this
 		}
-		waits.open = append(waits.open, openWait{w, p})
+		waits.open = append(waits.open, openWait{w, i, p})
 	}
 	return waits, nil
 }
@@ -142,17 +159,21 @@ func (d *advance) checkWorkflowWaits(ctx context.Context) (waits workflowWaits, 
 func (p *progress) canBeTaken() bool { return len(p.writes) > 0 && endsWait(p.Outcome) }
 
 // offerFirst adds what was ready first to the status, and what is not ready to pending.
-func (d *advance) offerFirst(open []openWait, pending *suspension) {
+func (d *advance) offerFirst(open []openWait, arrivals []*jobs.WorkflowWait, pending *suspension) {
 	awaited := make([]*jobs.WorkflowWait, len(open))
 	for i, w := range open {
 		awaited[i] = &jobs.WorkflowWait{WaitState: w.WaitState, Group: w.request.Group, Settle: w.request.Settle, ResultBytes: w.resultBytes}
+		awaited[i].Omitted = w.request.NotBefore != ""
 	}
-	ready, timerDue := jobs.ReadyFirst(d.replay, awaited, d.in.UntilMs, d.nowMs)
+	ready, timerDue := jobs.ReadyFirst(d.replay, append(arrivals, awaited...), d.in.UntilMs, d.nowMs)
 	if timerDue {
 		d.status.TimerDue = &timerDue
 	}
 	d.addOffers(ready)
 	pending.more = timerDue || len(ready) > 0
+	if pending.outlook != nil {
+		pending.addOutlook(open, awaited, ready)
+	}
 	pending.any.Add(jobs.Condition{UntilMs: d.in.UntilMs})
 	for i, w := range open {
 		if awaited[i].Outcome == nil {

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -15,6 +16,8 @@ type Journal struct {
 	// counted has the entries under Step's keys, including the results of top-level steps.
 	counted map[numbered]*Entry
 	signals map[string][]*Entry
+	// arrivals has the signals of all names, oldest first.
+	arrivals []*Entry
 	// taken has the signals that a wait has recorded or skipped, and takenThrough the ordinal up to
 	// which it has all of a name.
 	taken        map[numbered]bool
@@ -95,6 +98,7 @@ func (j *Journal) Add(e *Entry) {
 		j.children++
 	case e.Kind == KindSignal:
 		j.signals[e.Name], j.lastSignalMs = append(j.signals[e.Name], e), e.AtMs
+		j.arrivals = append(j.arrivals, e)
 		e.Ordinal = uint64(len(j.signals[e.Name]))
 	case e.Kind == KindClosing:
 		j.closings[e.Question], j.lastSignalMs = e, e.AtMs
@@ -182,6 +186,12 @@ func (j *Journal) Signal(name string, ordinal uint64) *Entry {
 		return nil
 	}
 	return j.signals[name][ordinal-1]
+}
+
+// SignalsAfter returns the signals after a sequence, oldest first. The caller must not change the list.
+func (j *Journal) SignalsAfter(sequence uint64) []*Entry {
+	first := sort.Search(len(j.arrivals), func(i int) bool { return j.arrivals[i].Sequence > sequence })
+	return j.arrivals[first:]
 }
 
 // LastFailure returns the value of [Entry.After] for a function that starts now.

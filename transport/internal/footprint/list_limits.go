@@ -40,6 +40,7 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.JobAdvance.trace":                  {rules.MaxTraceEvents, registry.CodeInvalidArgument},
 	"holdfast.v1.JobAdvance.waits":                  {rules.MaxWaits, registry.CodeInvalidArgument},
 	"holdfast.v1.JobFinish.undelivered":             {rules.MaxWaits, registry.CodeInvalidArgument},
+	"holdfast.v1.JobOmittedWaits.signals":           {registry.MaxParkedNames, registry.CodeInvalidArgument},
 	"holdfast.v1.JobPermit.estimate":                {registry.MaxUnits, registry.CodeTooLarge},
 	"holdfast.v1.JobPermit.limit_keys":              {registry.MaxLimitKeys, registry.CodeTooLarge},
 	"holdfast.v1.JobPrompt.approvers":               {rules.MaxApprovers, registry.CodeInvalidArgument},
