@@ -183,7 +183,8 @@ func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry
 	if refusal := plan.checkSuperseded(source); refusal != nil {
 		return supersededCopyError(source, refusal)
 	}
-	members := []*fsm.Life{source} // it is the original, if that is unsuccessful
+	// Only unsuccessful members with children matter. If the copies have none, that leaves the original.
+	members := []*fsm.Life{source}
 	if copiesHaveChildren || originalID(source) != job.Provenance.CausedBy.ProcessID {
 		members = plan.familyOf(source)
 	}

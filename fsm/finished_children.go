@@ -28,7 +28,7 @@ func (p *process) finishedKey() finishedKey {
 	return finishedKey{p.causeID(), p.endedAtMs(), p.id}
 }
 
-// finishedSince returns the sorted IDs of the processes with a cause that have finished at or after a time.
+// finishedSince returns the sorted IDs of the processes that causeID has caused, and that finished at or after ms.
 // It returns false if there are more than a page may examine, or if the cause or the time is missing.
 func (s *state) finishedSince(causeID string, ms uint64) (ids []string, ok bool) {
 	if causeID == "" || ms == 0 {

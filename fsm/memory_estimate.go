@@ -103,6 +103,8 @@ func (l *lines) memory() int {
 	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes + l.recentGrants*recentGrantBytes + l.permits.bytes
 }
 
+// memory leaves out the index of finished children, because a child enters it as it leaves those of
+// running processes.
 func (t *trees) memory() int {
 	return (t.caused.Len()+t.children.Len()+t.copies.Len()+len(t.descendants))*treeEntryBytes + t.waitBytes
 }

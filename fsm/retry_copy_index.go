@@ -79,6 +79,7 @@ func (p *process) copyKeys(skipped int) (keys []copyKey) {
 
 // moveInCopies replaces the old version of a process with the new one. Either may be nil.
 func (t *trees) moveInCopies(old, p *process) {
+	// Within a generation, events are only appended, or removed from the end by a rollback.
 	sharedEvents := 0
 	if old != nil && p != nil && old.life == p.life {
 		sharedEvents = min(len(old.events), len(p.events))

@@ -38,14 +38,14 @@ func keyOf(r journal.Readiness) string {
 }
 
 // checkPlaceholder treats the omitted waits like a timer for the time at which the first may be ready.
-func (d *advance) checkPlaceholder(key string) (p progress, _ error) {
-	ms, sequence, _ := strings.Cut(key, ".")
+func (d *advance) checkPlaceholder(w *pb.JobWait) (p progress, _ error) {
+	ms, sequence, _ := strings.Cut(w.NotBefore, ".")
 	// The comparison below finds any error.
 	p.ReadyMs, _ = strconv.ParseUint(ms, 10, 64)
 	p.ReadySequence, _ = strconv.ParseUint(sequence, 10, 64)
 	p.ReadySequence %= noSequence
-	if d.in.Omitted == nil || keyOf(p.Readiness) != key {
-		return p, jobs.Fatal(rules.FailureInvalidStep, "not_before must be a key from an outlook, in a request that has omitted")
+	if d.in.Omitted == nil || w.Group > 0 || keyOf(p.Readiness) != w.NotBefore {
+		return p, jobs.Fatal(rules.FailureInvalidStep, "a placeholder needs a key from an outlook as not_before, no group, and a request with omitted")
 	}
 	p.UntilMs = max(p.ReadyMs, 1) // 0 would mean never
 	p.inPlace = p.UntilMs <= d.nowMs+shortTimerMs
@@ -74,10 +74,10 @@ func (s *suspension) addArrivals(ctx context.Context) (placeholders []*jobs.Work
 	}
 	var sequence, revision, clockMs uint64
 	_, malformed := fmt.Sscanf(omitted.Cursor, cursorLayout, &sequence, &revision, &clockMs)
-	known := malformed == nil && sequence <= s.read
+	usable := malformed == nil && sequence <= s.read
 	add := func(list *[]string, name string, ready journal.Readiness) {
-		known = known && len(placeholders) < maxArrivals
-		if known {
+		usable = usable && len(placeholders) < maxArrivals
+		if usable {
 			*list = append(*list, name)
 			placeholders = append(placeholders, &jobs.WorkflowWait{WaitState: jobs.WaitState{Readiness: ready}, Omitted: true})
 		}
@@ -99,7 +99,7 @@ func (s *suspension) addArrivals(ctx context.Context) (placeholders []*jobs.Work
 	if omitted.Children {
 		err = s.node.Read(ctx, func(v fsm.View) { complete = v.ChildrenFinishedSince(s.job.ID, revision, clockMs, addChild) })
 	}
-	if !known || !complete {
+	if !usable || !complete {
 		s.askForAllWaits()
 	}
 	return placeholders, err
@@ -114,12 +114,12 @@ func (s *suspension) askForAllWaits() {
 // worker for about as long as that takes, or each of many quick children would cause one.
 func (s *suspension) askForChildren() {
 	const childrenPerMs = 20
-	var lingerMs uint64
-	if tree := s.job.Descendants; tree != nil && s.job.UpdatedAtMs <= s.nowMs {
-		lingerMs = min(tree.Running/childrenPerMs, shortTimerMs)
+	var dueMs uint64
+	if tree := s.job.Descendants; tree != nil && s.job.UpdatedAtMs <= s.nowMs { // unless the clock was set back
+		dueMs = s.job.UpdatedAtMs + min(tree.Running/childrenPerMs, shortTimerMs)
 	}
-	if idleMs := s.nowMs - s.job.UpdatedAtMs; idleMs < lingerMs {
-		s.status.RecheckMs = min(s.status.RecheckMs, lingerMs-idleMs)
+	if s.nowMs < dueMs {
+		s.status.RecheckMs = min(s.status.RecheckMs, dueMs-s.nowMs)
 	} else {
 		s.outlook.NeedsChildren = true
 	}

@@ -2,10 +2,14 @@ package jobapi_test
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
 )
 
 // outlook lists all waits.
@@ -77,6 +81,52 @@ func TestOmittedWaits_NothingOvertakesAChild(t *testing.T) {
 	outlook.has(`{"children": [%s], "failed_children": [%s], "needs_children": false}`, good.at("lease", "job_id"), bad.at("lease", "job_id"))
 	x.omitting(outlook, children, `{"path": "t"}`).has(`{"offers": [{"path": "t"}]}`)
 	x.omitting(outlook, children, "").has(`{"state": "running", "outlook": {"children": [], "failed_children": [], "needs_children": true}}`)
+}
+
+func TestOmittedWaits_ThePlaceholderEndsABatchOfChildren(t *testing.T) {
+	a, x := beginWorkflow(t)
+	spawned := x.write(numberedItems(3, spawnRecord)).at("recorded")
+	waits := numberedItems(3, `{"path": "c%d"}`)
+	outlook := x.outlook(waits)
+	for i := range 3 {
+		a.call("CancelJob", `{"job_id": %s}`, spawned.at(i, "child_id"))
+	}
+	const children = `"children": true`
+	outlook = x.omitting(outlook, children, waits).at("outlook")
+	if failed := outlook.at("failed_children"); len(failed.value.([]any)) != 3 {
+		t.Fatalf("the canceled children are %s", failed)
+	}
+	// The placeholder of a group may have the path of a listed wait.
+	x.omitting(outlook, children, `{"path": "c0"}, `+placeholder("c0", outlook.at("waits", 1))+`, {"path": "c2"}`).has(`{"offers": [{"path": "c0"}]}`)
+}
+
+func TestOmittedWaits_ManyChildrenDelayTheSuspension(t *testing.T) {
+	a, x := beginWorkflow(t)
+	x.write(numberedItems(400, spawnRecord))
+	outlook := x.outlook("")
+	x.write("")
+	status := x.omitting(outlook, `"children": true`, "")
+	for status.at("outlook", "needs_children").value == false {
+		status = x.omitting(outlook, `"children": true`, "")
+	}
+	nowMs, err := strconv.ParseUint(status.at("now_ms").String(), 10, 64)
+	check(t, err)
+	if idleMs := nowMs - a.record("j").UpdatedAtMs; idleMs < 20 {
+		t.Errorf("the node asked for the children after %d ms", idleMs)
+	}
+}
+
+func TestOmittedWaits_AreListedAfterTooManyArrivals(t *testing.T) {
+	a, x := beginWorkflow(t)
+	outlook := x.outlook("")
+	request, _, err := jobs.SignalRequest("j", "s", registry.JSON("1"))
+	check(t, err)
+	signal := []registry.Operation{operation.AppendEvent{ProcessID: "j", Request: request}}
+	for range 11 {
+		_, err := a.registry.Batch(t.Context(), slices.Repeat(signal, 100))
+		check(t, err)
+	}
+	x.omitting(outlook, `"signals": ["s"]`, "").has(`{"state": "running", "outlook": {"cursor": "", "signals": []}}`)
 }
 
 func TestOmittedWaits_OnlyAUniformGroupThatHasWonIsDivisible(t *testing.T) {

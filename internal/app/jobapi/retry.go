@@ -109,6 +109,8 @@ type notedRetry struct {
 	key, reason string
 }
 
+var _ jobs.CopyIndex = (*notedRetry)(nil)
+
 // ListProcesses includes the kinds that the caller may not use, because a copy repeats their work too.
 func (n *notedRetry) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 	options := registry.OptionsFrom(ctx)

@@ -50,5 +50,21 @@ func TestRetryJob_FindsWhatMattersAmongManyCopies(t *testing.T) {
 		}
 	}
 	a.call("RetryJob", `{"job_id": "j", "request_id": "r5"}`).has(`{"job": {"id": "j-retry-5"}}`)
-	a.call("RetryJob", `{"job_id": "j-retry-7"}`).has(`{"code": "InvalidArgument"}`) // the third has started
+	a.call("RetryJob", `{"job_id": "j-retry-7"}`).has(`{"fields": {"field": "include_once", "process_id": "j-retry-3"}}`)
+}
+
+func TestRetryJob_ChecksTheChildrenOfEveryCopy(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	a.call("CancelJob", `{"job_id": "j"}`)
+	a.call("RetryJob", `{"job_id": "j"}`)
+	first := a.poll()
+	first.advance(`"records": [{"path": "c", "spawn": {"job": {"kind": "job", "once": true}}}]`)
+	child := a.poll()
+	child.advance(`"records": []`)
+	child.finish(`"result": 1`)
+	first.finish(`"failure": {"final": true}`)
+	a.call("RetryJob", `{"job_id": "j", "include_once": true}`).has(`{"job": {"id": "j-retry-2"}}`)
+	a.call("CancelJob", `{"job_id": "j-retry-2"}`)
+	a.call("RetryJob", `{"job_id": "j"}`).has(`{"fields": {"field": "include_once"}}`)
 }

@@ -126,7 +126,7 @@ func (d *advance) checkWorkflowWaits(ctx context.Context) (waits workflowWaits, 
 	seen := make(map[member]bool, len(d.in.Waits))
 	for i, w := range d.in.Waits {
 		if w.NotBefore != "" {
-			p, err := d.checkPlaceholder(w.NotBefore)
+			p, err := d.checkPlaceholder(w)
 			if err != nil {
 				return waits, err
 			}

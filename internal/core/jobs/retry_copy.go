@@ -337,7 +337,7 @@ type Family struct {
 
 // CopyIndex is implemented by a registry that can spare a retry the list of all copies.
 type CopyIndex interface {
-	// DecisiveCopies returns the copies on which the retry of a job depends, by ID, or false if all of them matter.
+	// DecisiveCopies returns the copies on which the retry of a job depends, sorted by ID, or false if all of them matter.
 	DecisiveCopies(ctx context.Context, job *registry.ProcessRecord, originalID string) ([]registry.ProcessRecord, bool, error)
 }
 
