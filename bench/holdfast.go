@@ -17,10 +17,15 @@ type holdfast struct {
 	killed  *localcluster.Node
 }
 
+// buildHoldfast builds in the main module, to get the dependency versions of a release.
+func buildHoldfast(ctx context.Context, work string) (binary string, err error) {
+	binary = filepath.Join(work, "holdfast")
+	return binary, build(ctx, binary, "./cmd/holdfast", "-C", "..")
+}
+
 func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system, error) {
-	// Build in the main module, to get the dependency versions of a release.
-	binary := filepath.Join(work, "holdfast")
-	if err := build(ctx, binary, "./cmd/holdfast", "-C", ".."); err != nil {
+	binary, err := buildHoldfast(ctx, work)
+	if err != nil {
 		return nil, err
 	}
 	return startHoldfastBinary(ctx, binary, work, d, nodes)

@@ -6,17 +6,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
 // sdkPaths locates installed SDKs. Those that are empty are installed from the checkout.
 type sdkPaths struct{ python, typescript string }
 
-func (o *sdkPaths) holdfastApplication(ctx context.Context, work string, l language) (interpreter, script string, err error) {
+// holdfastApplication prepares an application of the directory sdks.
+func (o *sdkPaths) holdfastApplication(ctx context.Context, work string, l language, name string) (interpreter, script string, err error) {
 	if l == inPython {
 		interpreter, err = o.pythonWith(ctx, work, "holdfast_sdk", "../sdk/python")
-		return interpreter, "sdks/with_holdfast.py", err
+		return interpreter, "sdks/" + strings.ReplaceAll(name, "-", "_") + ".py", err
 	}
-	script, err = o.bundleTypeScript(ctx, work)
+	script, err = o.bundleTypeScript(ctx, work, name)
 	return "node", script, err
 }
 
@@ -52,9 +54,9 @@ func (o *sdkPaths) pythonWith(ctx context.Context, work, module string, install 
 	return python, runTool(ctx, ".", python, install...)
 }
 
-// bundleTypeScript compiles the TypeScript application into work. It uses the SDK of --typescript,
+// bundleTypeScript compiles a TypeScript application into work. It uses the SDK of --typescript,
 // or else builds a copy of the checkout's.
-func (o *sdkPaths) bundleTypeScript(ctx context.Context, work string) (script string, err error) {
+func (o *sdkPaths) bundleTypeScript(ctx context.Context, work, name string) (script string, err error) {
 	if _, err := exec.LookPath("node"); err != nil {
 		return "", fmt.Errorf("install Node.js 20 or later, or leave TypeScript out of --only: %w", err)
 	}
@@ -83,8 +85,8 @@ func (o *sdkPaths) bundleTypeScript(ctx context.Context, work string) (script st
 			return "", fmt.Errorf("--typescript needs a copy of sdk/typescript in which `npm ci` has run: %w", err)
 		}
 	}
-	script = filepath.Join(work, "with-holdfast.mjs")
-	return script, runTool(ctx, ".", esbuild, "sdks/with-holdfast.ts", "--bundle", "--platform=node", "--format=esm",
+	script = filepath.Join(work, name+".mjs")
+	return script, runTool(ctx, ".", esbuild, "sdks/"+name+".ts", "--bundle", "--platform=node", "--format=esm",
 		"--target=node20", "--alias:holdfast-sdk="+index, "--outfile="+script)
 }
 

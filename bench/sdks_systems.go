@@ -13,6 +13,7 @@ import (
 type language string
 
 const (
+	inGo         language = "Go"
 	inPython     language = "Python"
 	inTypeScript language = "TypeScript"
 )
@@ -83,7 +84,7 @@ func (c *sdkComparison) startBaseline(ctx context.Context, s *sdkSystem, dir str
 }
 
 func (c *sdkComparison) startSDK(ctx context.Context, s *sdkSystem, dir string, d disks, paths *sdkPaths, nodes int) error {
-	interpreter, script, err := paths.holdfastApplication(ctx, dir, s.language)
+	interpreter, script, err := paths.holdfastApplication(ctx, dir, s.language, "with-holdfast")
 	if err != nil {
 		return err
 	}
