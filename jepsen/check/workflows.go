@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -75,7 +76,7 @@ func workflowJobs(h history.SDK) map[string]*workflowJob {
 	return jobs
 }
 
-// checkReplays returns how many attempts it has compared with an earlier one.
+// checkReplays returns how many runs of the workflow's function it has compared with an earlier one.
 func (run *sdkRun) checkReplays(j *workflowJob) (replays int) {
 	if failure := j.failedWith(rules.FailureReplayDiverged, rules.FailureNotDeterministic, rules.FailureStepChanged, rules.FailureInvalidStep); failure != "" {
 		run.violate(ReplaysAreExact, j.sdkJob, 0, "an attempt failed with %s", failure)
@@ -90,7 +91,7 @@ func (run *sdkRun) checkReplays(j *workflowJob) (replays int) {
 
 // checkGeneration checks that the attempts in a range of fencing tokens have all seen a prefix of one
 // sequence of events, and that this has a call for each step that ran. A cleanup that runs for a
-// suspension fails one or the other.
+// suspension fails one or the other. An attempt that resumes a workflow from memory extends its prefix.
 func (run *sdkRun) checkGeneration(j *workflowJob, after, last uint64) (replays int) {
 	var events, executions []history.Report
 	positions := make(map[uint64]int)
@@ -98,12 +99,17 @@ func (run *sdkRun) checkGeneration(j *workflowJob, after, last uint64) (replays 
 		if r.Token <= after || r.Token > last {
 			continue
 		}
+		start := cmp.Or(r.StartToken, r.Token)
+		if start <= after {
+			run.violate(ReplaysAreExact, j.sdkJob, r.AtNs, "%s has resumed the workflow of token %d after a continue", r.Process, start)
+			return 0
+		}
 		switch r.Type {
 		case history.ReportExecuted:
 			executions = append(executions, r)
 		case history.ReportCalled, history.ReportReceived, history.ReportFailed, history.ReportGaveUp:
-			i := positions[r.Token]
-			positions[r.Token]++
+			i := positions[start]
+			positions[start]++
 			if i == len(events) {
 				events = append(events, r)
 			} else if eventText(r) != eventText(events[i]) {

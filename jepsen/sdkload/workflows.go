@@ -38,6 +38,7 @@ var workflowGoals = map[string]int{
 	"completed": 20, "failed": 3, "cancelled": 3, "completed after a continue": 3, "worker killed": 2,
 	"received sql": 10, "received once": 3, "received limited": 3, "received signal": 3, "received question": 1,
 	"received child": 3, "received cleanup": 1, "gave_up sql": 1, "failed timeout": 1,
+	"replayed": 3, "resumed from memory": 1,
 }
 
 // Workflows is the workload of that name. It shares the gateways and the faults of a [Load].
@@ -125,6 +126,8 @@ func (w *Workflows) startLanguage(load context.Context, in language) {
 		if in.usesGRPC {
 			network = nil
 		}
+		// Jobs move between the workers, so the checker compares resumed workflows with replayed ones.
+		worker.env = append(worker.env, fmt.Sprint("KEEP_IN_MEMORY=", number > 0))
 		spacing := 12 * (number + 1) // or all workers would be restarting at once
 		w.workers.run(func(ctx context.Context) error {
 			return w.supervise(ctx, load, worker, func(p *process) syscall.Signal { return w.harm(load, p, network, spacing) })
@@ -206,9 +209,17 @@ func (w *Workflows) record(report history.Report) {
 		return
 	}
 	w.Load.record(report)
+	resumed := report.StartToken < report.Token
+	if resumed {
+		// Such an attempt does not report that it has begun.
+		w.update(func() { w.latest[report.Job] = max(w.latest[report.Job], report.Token) })
+		w.reach(report.Job, "resumed from memory")
+	}
 	event := fmt.Sprint(report.Type, " ", report.Kind)
 	if _, replayed := w.counted.LoadOrStore([3]string{event, report.Job, report.Call}, true); !replayed {
 		w.reach(report.Job, event)
+	} else if !resumed && report.Type == history.ReportReceived {
+		w.reach(report.Job, "replayed")
 	}
 }
 

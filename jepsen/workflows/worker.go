@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -24,17 +25,22 @@ var (
 	durations    = []time.Duration{0, 20 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond}
 )
 
-// attempt implements [workflowtest.World].
-type attempt struct {
-	process *process
-	pool    *pgxpool.Pool
-	run     *work.Run
-	// replays counts the runs of the workflow's function. All but the first are rehearsals.
-	replays  int
-	rejected map[workflowtest.Call]bool
+// world implements [workflowtest.World] for one run of the workflow's function.
+type world struct {
+	process    *process
+	pool       *pgxpool.Pool
+	run        *work.Run
+	startToken uint64
+	// mayBeRehearsal holds events back. Nothing follows those of a rehearsal, so they are never reported.
+	mayBeRehearsal func() bool
+	rejected       map[workflowtest.Call]bool
+
+	mu         sync.Mutex
+	unreported []history.Report
 }
 
-type attemptKey struct{}
+// startsKey is the context key of a counter: the runs of the workflow's function in one attempt.
+type startsKey struct{}
 
 func (p *process) work(ctx context.Context) error {
 	leaseTTL, err := time.ParseDuration(os.Getenv("LEASE_TTL_MS") + "ms")
@@ -45,50 +51,78 @@ func (p *process) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	begin := func(ctx context.Context, run *work.Run, next func(context.Context) error) error {
-		a := &attempt{process: p, pool: pool, run: run, rejected: make(map[workflowtest.Call]bool)}
-		a.report(history.Report{Type: history.ReportBegan})
-		return next(context.WithValue(ctx, attemptKey{}, a))
+	begin := func(ctx context.Context, _ *work.Run, next func(context.Context) error) error {
+		return next(context.WithValue(ctx, startsKey{}, new(int)))
+	}
+	var options []work.HandlerOption
+	keeps := os.Getenv("KEEP_IN_MEMORY") == "true"
+	if keeps {
+		options = append(options, work.KeepInMemory())
 	}
 	worker := work.NewWorker(p.cluster, work.WithConcurrency(10), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(200*time.Millisecond), work.WithMiddleware(begin))
 	work.HandleWorkflow(worker, kind, func(ctx context.Context, run *work.Run, seed uint64) ([]int64, error) {
-		a := ctx.Value(attemptKey{}).(*attempt)
-		a.replays++
-		return programOf(seed).Run(ctx, run, a)
-	})
+		starts := ctx.Value(startsKey{}).(*int)
+		*starts++
+		// In an attempt that has resumed a workflow, even the first start is a rehearsal.
+		isReal := *starts == 1 && !keeps
+		w := &world{
+			process: p, pool: pool, run: run, startToken: run.Lease().Fence().FencingToken,
+			mayBeRehearsal: func() bool { return !isReal && run.Replaying(ctx) },
+			rejected:       make(map[workflowtest.Call]bool),
+		}
+		w.report(history.Report{Type: history.ReportBegan})
+		return programOf(seed).Run(ctx, run, w)
+	}, options...)
 	return worker.Run(ctx)
 }
 
-func (a *attempt) report(report history.Report) {
-	report.Job, report.Token = a.run.ID(), a.run.Lease().Fence().FencingToken
-	a.process.report(report)
+func (w *world) report(report history.Report) {
+	report.Job, report.Token = w.run.ID(), w.run.Lease().Fence().FencingToken
+	report.StartToken = w.startToken
+	w.process.report(report)
 }
 
-func (a *attempt) Observe(event workflowtest.Event) {
+func (w *world) Observe(event workflowtest.Event) {
 	// A rejected call counts as never made: its step must not run, and giving it up reaches no goal.
 	if event.Type == workflowtest.Rejected {
-		a.rejected[event.Call] = true
+		w.rejected[event.Call] = true
 	}
-	if a.replays == 1 && !a.rejected[event.Call] {
-		value := history.Digest(cmp.Or(event.Value, event.Argument))
-		a.report(history.Report{Type: history.ReportType(event.Type), Kind: event.Kind, Call: event.Path, Value: value, NowMs: uint64(event.AtMs)})
+	if w.rejected[event.Call] {
+		return
+	}
+	value := history.Digest(cmp.Or(event.Value, event.Argument))
+	w.mu.Lock()
+	w.unreported = append(w.unreported, history.Report{Type: history.ReportType(event.Type), Kind: event.Kind, Call: event.Path, Value: value, NowMs: uint64(event.AtMs)})
+	w.mu.Unlock()
+	if !w.mayBeRehearsal() {
+		w.reportEvents()
 	}
 }
 
-func (a *attempt) Act(ctx context.Context, call workflowtest.Call) (int64, error) {
-	return a.act(ctx, call, nil)
+func (w *world) reportEvents() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, event := range w.unreported {
+		w.report(event)
+	}
+	w.unreported = nil
 }
 
-func (a *attempt) SQLStep(ctx context.Context, name string, call workflowtest.Call, opts []work.StepOption) (int64, error) {
-	return worksql.DoPgx(ctx, a.run, name, a.pool, func(ctx context.Context, tx pgx.Tx) (int64, error) { return a.act(ctx, call, tx) }, opts...)
+func (w *world) Act(ctx context.Context, call workflowtest.Call) (int64, error) {
+	return w.act(ctx, call, nil)
 }
 
-func (a *attempt) act(ctx context.Context, call workflowtest.Call, tx pgx.Tx) (int64, error) {
+func (w *world) SQLStep(ctx context.Context, name string, call workflowtest.Call, opts []work.StepOption) (int64, error) {
+	return worksql.DoPgx(ctx, w.run, name, w.pool, func(ctx context.Context, tx pgx.Tx) (int64, error) { return w.act(ctx, call, tx) }, opts...)
+}
+
+func (w *world) act(ctx context.Context, call workflowtest.Call, tx pgx.Tx) (int64, error) {
+	w.reportEvents()
 	value := newValue()
 	text := fmt.Sprint(value)
-	a.report(history.Report{Type: history.ReportExecuted, Kind: call.Kind, Call: call.Path, Value: history.Digest(text), Key: work.IdempotencyKey(ctx)})
+	w.report(history.Report{Type: history.ReportExecuted, Kind: call.Kind, Call: call.Path, Value: history.Digest(text), Key: work.IdempotencyKey(ctx)})
 	if tx != nil {
-		if _, err := tx.Exec(ctx, "INSERT INTO effects VALUES ($1, $2, $3)", a.run.ID(), call.Path, text); err != nil {
+		if _, err := tx.Exec(ctx, "INSERT INTO effects VALUES ($1, $2, $3)", w.run.ID(), call.Path, text); err != nil {
 			return 0, err
 		}
 	}
@@ -101,6 +135,6 @@ func (a *attempt) act(ctx context.Context, call workflowtest.Call, tx pgx.Tx) (i
 	if chance(failureRates[call.Kind]) {
 		return 0, errors.New("planned")
 	}
-	a.report(history.Report{Type: history.ReportReturned, Call: call.Path, Value: history.Digest(text)})
+	w.report(history.Report{Type: history.ReportReturned, Call: call.Path, Value: history.Digest(text)})
 	return value, nil
 }

@@ -20,6 +20,7 @@ from holdfast_sdk import Backoff, ClusterError, Holdfast, RetryableError, Run, W
 from holdfast_sdk.sqlalchemy import Database
 
 BACKOFF = Backoff(first=0.05, longest=0.2)
+KEEP_IN_MEMORY = os.environ.get("KEEP_IN_MEMORY") == "true"
 FAILURE_RATES = {"step": 0, "risky": 0.5}
 REPORT_TYPES = {"called": "called", "got": "received", "failed": "failed", "gave up": "gave_up"}
 INSERT = text("INSERT INTO effects VALUES (:job, :path, :value)")
@@ -56,10 +57,12 @@ class World:
 
     def __init__(self, run: Run) -> None:
         self.run = run
+        self.start_token = run.fencing_token
         self.unreported: list[Any] = []
 
     def report(self, type: str, **fields: object) -> None:
-        report(type, job=self.run.job_id, token=self.run.fencing_token, **fields)
+        tokens = {"token": self.run.fencing_token, "start_token": self.start_token}
+        report(type, job=self.run.job_id, **tokens, **fields)
 
     def observe(self, event: Any) -> None:
         # A rehearsal and the unwinding of an attempt look like a replay, but nothing follows them.
@@ -101,7 +104,7 @@ class World:
         return self.end_step("sql", path, value)
 
 
-@app.workflow("generated-python", attempts=0, backoff=BACKOFF)
+@app.workflow("generated-python", attempts=0, backoff=BACKOFF, keep_in_memory=KEEP_IN_MEMORY)
 async def generated(run: Run, seed: int) -> Any:
     world = World(run)
     world.report("began")

@@ -24,6 +24,7 @@ interface Request {
 }
 
 const retries = { attempts: 0, backoff: { firstMs: 50, longestMs: 200 } };
+const keepInMemory = process.env.KEEP_IN_MEMORY === "true";
 const failureRates: Record<string, number> = { step: 0, risky: 0.5 };
 const reportTypes = { called: "called", got: "received", failed: "failed", "gave up": "gave_up" };
 const retriedForEver: unknown[] = [codes.replayDiverged, codes.notDeterministic];
@@ -66,15 +67,17 @@ function notingArguments(run: WorkflowRun): WorkflowRun {
 class ReportingWorld implements World {
   readonly db = pool;
   readonly #run: WorkflowRun;
+  readonly #startToken: number;
   readonly #unreported: [type: string, fields: object][] = [];
   readonly #refused = new Set<string>();
 
   constructor(run: WorkflowRun) {
     this.#run = run;
+    this.#startToken = run.fencingToken;
   }
 
   report(type: string, fields: object = {}): void {
-    report(type, { job: this.#run.id, token: this.#run.fencingToken, ...fields });
+    report(type, { job: this.#run.id, token: this.#run.fencingToken, start_token: this.#startToken, ...fields });
   }
 
   observe({ what, kind, path, value, at }: Event): void {
@@ -104,7 +107,7 @@ class ReportingWorld implements World {
   }
 }
 
-const generated = app.workflow("generated-typescript", (run, seed: number) => {
+const generated = app.workflow("generated-typescript", { keepInMemory }, (run, seed: number) => {
   const world = new ReportingWorld(run);
   world.report("began");
   return interpret(generate(seed), new Calls(notingArguments(run), world));
