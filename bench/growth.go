@@ -100,6 +100,7 @@ func (o *growthOptions) run(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
+	fmt.Fprintf(out, "With `--batch %d --trickle=%t`.\n\n", o.batch, o.trickle)
 	fmt.Fprintln(out, "| Language | Workers | Kept | Load | Items | Attempts | Starts | Workers' CPU, ms | Growth | Node's CPU, ms | Growth |")
 	fmt.Fprintln(out, "|---|---:|---|---|---:|---:|---:|---:|---:|---:|---:|")
 	for _, name := range o.languages {
@@ -139,6 +140,7 @@ func (o *growthOptions) measureSystem(ctx context.Context, dir string, s *growth
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.close()
+	progress("starting %s with --workers %d --keep %t", s.language, len(s.workers), s.keep)
 	if err := s.start(ctx, o.binary, dir); err != nil {
 		return err
 	}
@@ -157,7 +159,7 @@ func (o *growthOptions) measureSystem(ctx context.Context, dir string, s *growth
 				return fmt.Errorf("%d %s: %w", size, name, err)
 			}
 			if round > 0 {
-				progress("%d %s: %.0f ms in the workers, %.0f ms in the node", size, name, cost.applicationMs, cost.serversMs)
+				progress("  %d %s: %.0f ms in the workers, %.0f ms in the node", size, name, cost.applicationMs, cost.serversMs)
 				rows[i] = append(rows[i], cost)
 			}
 		}

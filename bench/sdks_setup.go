@@ -58,7 +58,7 @@ func (o *sdkPaths) pythonWith(ctx context.Context, work, module string, install 
 // or else builds a copy of the checkout's.
 func (o *sdkPaths) bundleTypeScript(ctx context.Context, work, name string) (script string, err error) {
 	if _, err := exec.LookPath("node"); err != nil {
-		return "", fmt.Errorf("install Node.js 20 or later, or leave TypeScript out of --only: %w", err)
+		return "", fmt.Errorf("install Node.js 20 or later, or leave TypeScript out: %w", err)
 	}
 	sdk := o.typescript
 	if sdk == "" {

@@ -23,9 +23,11 @@ def report(event: str) -> None:
 
 @contextmanager
 def report_outcome(operation: Operation) -> Iterator[None]:
-    yield
-    if operation.type == "run":
-        report(operation.outcome)
+    try:
+        yield
+    finally:
+        if operation.type == "run":
+            report(operation.outcome)
 
 
 async def identity(item: int) -> int:
