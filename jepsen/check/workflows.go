@@ -49,7 +49,18 @@ func checkWorkflows(v *view) (violations []Violation, checked, undecided string)
 	if len(seen.Missed) > 0 {
 		undecided = "the run stalled before these goals: " + strings.Join(seen.Missed, "; ")
 	}
-	return run.violations, fmt.Sprintf("%d generations, %d replays, %d steps, %d SQL rows", len(seen.Generations), replays, len(owners), len(seen.Rows)), undecided
+	checked = fmt.Sprintf("%d generations, %d replays, %d resumes, %d steps, %d SQL rows", len(seen.Generations), replays, countResumes(v.SDK.Reports), len(owners), len(seen.Rows))
+	return run.violations, checked, undecided
+}
+
+func countResumes(reports []history.Report) int {
+	attempts := make(map[string]bool)
+	for _, r := range reports {
+		if r.Resumed() {
+			attempts[fmt.Sprint(r.Job, " ", r.Token)] = true
+		}
+	}
+	return len(attempts)
 }
 
 func workflowJobs(h history.SDK) map[string]*workflowJob {

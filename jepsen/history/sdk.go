@@ -107,8 +107,7 @@ type Report struct {
 	// In the workflows workload, Kind is that of the call, such as "sql", and NowMs the workflow's time.
 	Kind  string `json:"kind,omitempty"`
 	NowMs uint64 `json:"now_ms,omitempty"`
-	// StartToken is that of the attempt which started this run of the workflow's function. It is less
-	// than Token if the workflow was resumed from memory.
+	// StartToken is that of the attempt which started this run of the workflow's function.
 	StartToken uint64 `json:"start_token,omitempty"`
 }
 

@@ -8,6 +8,9 @@ const (
 	ReportGaveUp ReportType = "gave_up"
 )
 
+// Resumed reports whether the attempt has resumed its workflow from memory.
+func (r Report) Resumed() bool { return r.StartToken > 0 && r.StartToken < r.Token }
+
 // Workflows is what the harness has read in the workload of that name.
 type Workflows struct {
 	// Generations has those of each job in their order.

@@ -209,7 +209,7 @@ func (w *Workflows) record(report history.Report) {
 		return
 	}
 	w.Load.record(report)
-	resumed := report.StartToken < report.Token
+	resumed := report.Resumed()
 	if resumed {
 		// Such an attempt does not report that it has begun.
 		w.update(func() { w.latest[report.Job] = max(w.latest[report.Job], report.Token) })

@@ -63,7 +63,7 @@ func (p *process) work(ctx context.Context) error {
 	work.HandleWorkflow(worker, kind, func(ctx context.Context, run *work.Run, seed uint64) ([]int64, error) {
 		starts := ctx.Value(startsKey{}).(*int)
 		*starts++
-		// In an attempt that has resumed a workflow, even the first start is a rehearsal.
+		// An attempt's first start is never a rehearsal, unless it has resumed a workflow from memory.
 		isReal := *starts == 1 && !keeps
 		w := &world{
 			process: p, pool: pool, run: run, startToken: run.Lease().Fence().FencingToken,
