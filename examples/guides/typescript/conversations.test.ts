@@ -7,7 +7,7 @@ const app = new Holdfast();
 const react = (history: string[], message: string) => `re: ${message}`;
 
 // region device
-const device = app.workflow("device", async (run, history: string[]) => {
+const device = app.workflow("device", { keepInMemory: true }, async (run, history: string[]) => {
   for (let turn = 0; ; turn++) {
     // The signal's name is the same in every turn, so its wait needs a scope.
     const message = await run.scope(`turn ${turn}`, () => run.waitFor<string>("message"));

@@ -48,7 +48,7 @@ const track = app.workflow("track", async (run, parcel: string) => {
   // endregion
 });
 
-const cart = app.workflow("shopping-cart", async (run) => {
+const cart = app.workflow("shopping-cart", { keepInMemory: true }, async (run) => {
   // region cart
   const items: string[] = [];
   for (let turn = 0; ; turn++) {

@@ -62,6 +62,14 @@ const inviteAll = app.workflow("invite", async (run, guests: string[]) => {
   await run.map("guests", guests, invite, { limit: 100 });
 });
 
+const resize = app.job("resize", { version: 1 }, (run, photo: string) => `small-${photo}`);
+
+// region long
+const album = app.workflow("album", { keepInMemory: true }, (run, photos: string[]) => {
+  return run.map("photos", photos, (photo) => run.spawn("resize", resize, photo), { limit: 10 });
+});
+// endregion
+
 let onThinking = (): void => undefined;
 const save = (reply: string) => effects.push(`save ${reply}`);
 
@@ -129,6 +137,11 @@ test("a map sleeps, and its replay logs nothing", async () => {
   await inviteAll.result(id);
   assert.deepEqual(effects.sort(), ["ann", "ann", "bob", "bob"]);
   assert.equal(logger.info.mock.callCount(), 1);
+});
+
+test("an album has a child for each photo", async () => {
+  const { id } = await album.submit(["a.jpg", "b.jpg"]);
+  assert.deepEqual(await album.result(id), ["small-a.jpg", "small-b.jpg"]);
 });
 
 test("a Stop signal aborts the request before the save", async () => {

@@ -11,6 +11,8 @@ const maxLabels = 16;
 const maxLabelBytes = 128;
 const adapted = new WeakSet<otel.Tracer>();
 const spanCounts = new WeakMap<Workflow, Map<string, number>>();
+/** For a run, and for the span of each of its attempts: that of the latest one. A workflow in memory has several. */
+const attemptSpans = new WeakMap<object, { latest: otel.Span }>();
 
 /**
  * Returns hooks that create a span for each submission, attempt and run of a step. The trace context
@@ -22,7 +24,7 @@ export function tracing({ tracerProvider }: { tracerProvider?: otel.TracerProvid
     submit({ kind, labels }) {
       const attributes = messaging("submit", "send", kind);
       // A caller without a span may be passing on a header that it has received.
-      const parent = otel.trace.getSpan(otel.context.active()) ? otel.context.active() : extract(labels);
+      const parent = otel.trace.getSpan(otel.context.active()) ? inLatestAttempt() : extract(labels);
       const span = tracer.startSpan(`submit ${kind}`, { kind: otel.SpanKind.PRODUCER, attributes }, parent);
       inject(span.spanContext(), labels);
       return {
@@ -33,7 +35,8 @@ export function tracing({ tracerProvider }: { tracerProvider?: otel.TracerProvid
         },
       };
     },
-    attempt({ id, kind, attempt, labels }) {
+    attempt(run) {
+      const { id, kind, attempt, labels } = run;
       const attributes = {
         ...messaging("run", "process", kind),
         "messaging.message.id": id,
@@ -41,15 +44,26 @@ export function tracing({ tracerProvider }: { tracerProvider?: otel.TracerProvid
       };
       const parent = extract(labels);
       const span = tracer.startSpan(`run ${kind}`, { kind: otel.SpanKind.CONSUMER, attributes }, parent);
+      const spans = attemptSpans.get(run) ?? { latest: span };
+      spans.latest = span;
+      attemptSpans.set(run, spans).set(span, spans);
       // Only a process with workflows has the guard. `tracer` may be a proxy from before the provider was registered.
       if (guard.watch && span.isRecording()) adaptSpans((tracerProvider ?? otel.trace).getTracer("holdfast-sdk"));
       return observer(span, parent);
     },
     step({ id, attempt }, name) {
       const attributes = { "messaging.message.id": id, "holdfast.attempt": attempt, "holdfast.step": name };
-      return observer(tracer.startSpan(`step ${name}`, { attributes }), otel.context.active());
+      const parent = inLatestAttempt();
+      return observer(tracer.startSpan(`step ${name}`, { attributes }, parent), parent);
     },
   };
+}
+
+/** Replaces the span of an earlier attempt, which the code of a workflow in memory still has in its context. */
+function inLatestAttempt(context = otel.context.active()): otel.Context {
+  const span = otel.trace.getSpan(context);
+  const latest = span && attemptSpans.get(span)?.latest;
+  return latest && latest !== span ? otel.trace.setSpan(context, latest) : context;
 }
 
 /** Patches the class, so that a span of workflow code has the same ID in each replay, and ends only in a new turn. */
@@ -67,7 +81,7 @@ function adaptSpans(tracer: otel.Tracer): void {
     const count = (counts.get(key) ?? 0) + 1;
     spanCounts.set(workflow, counts.set(key, count));
     const startTime = options?.startTime ?? (workflow.replaying ? Math.min(workflow.nowMs, Date.now()) : undefined);
-    const span = outsideWorkflow(() => start.call(this, name, { ...options, startTime }, context));
+    const span = outsideWorkflow(() => start.call(this, name, { ...options, startTime }, inLatestAttempt(context)));
     if (!span.isRecording()) return span;
     const { key_id, lease, epoch } = workflow.job;
     const id = idempotencyKey(key_id || lease.job_id, epoch, `${key} ${count}`);

@@ -28,7 +28,7 @@ export interface TestCluster {
   /**
    * Connects an application to this cluster, whatever the environment says, and starts its worker. The
    * function that it returns shuts that worker down. Each workflow is replayed once more before it completes,
-   * and fails if that differs.
+   * and fails if that differs. It is also replayed after every suspension, even with `keepInMemory`.
    */
   work(app: Holdfast, options?: Omit<WorkerOptions, "signal">): () => Promise<void>;
   /**

@@ -3,15 +3,33 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mutants } from "./workflow-simulation/mutants.js";
+import { Counts } from "./workflow-simulation/oracle.js";
 import { range } from "./workflow-simulation/random.js";
 import { load, replay } from "./workflow-simulation/recordings.js";
 import { batchOf, programOf, scenarioOf } from "./workflow-simulation/scenario.js";
-import { playWithFaults, ViolationError } from "./workflow-simulation/trial.js";
+import { compareWithMemory, playWithFaults, ViolationError } from "./workflow-simulation/trial.js";
 
 for (const seed of range(0, Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 8))) {
   test(`generated workflow ${seed} survives every fault`, () => playWithFaults(scenarioOf(programOf(seed)), seed));
   test(`generated batch ${seed} survives reruns`, () => playWithFaults(batchOf(programOf(seed)), seed, { stride: 5 }));
 }
+
+const seeds = range(0, Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 24));
+
+test("generated workflows leave the same journals if workers keep them in memory", async (t) => {
+  const counts = new Counts();
+  for (const seed of seeds)
+    for (const scenario of [scenarioOf, batchOf]) await compareWithMemory(scenario(programOf(seed)), seed, counts);
+  t.diagnostic(JSON.stringify([...counts]));
+  assert.ok(counts.has("resumes") && counts.has("resumes after other workers"));
+});
+
+test("generated workflows survive faults if their requests omit waits", async () => {
+  for (const seed of seeds) {
+    const scenario = { ...scenarioOf(programOf(seed)), omitsWaits: true, keepers: seed % 3 };
+    await playWithFaults(scenario, seed, { stride: 0, mixes: 1 });
+  }
+});
 
 test("the journals of an earlier engine replay", async () => {
   const file = new URL("../../test/testdata/workflow-journals.jsonl", import.meta.url);

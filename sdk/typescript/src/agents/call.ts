@@ -62,7 +62,6 @@ export function reject(what: string, advice: string): never {
 export class AgentCall {
   readonly run: Run<never>;
   readonly options: DurableOptions;
-  readonly attempt: Attempt | Host;
   /** Exactly one of these two is defined. */
   readonly workflow: Workflow | undefined;
   readonly #plain: Attempt | undefined;
@@ -83,9 +82,14 @@ export class AgentCall {
     this.options = options;
     this.turn = options.chat && beginTurn(run, options.chat);
     this.streams = streams || this.turn !== undefined;
-    if (run instanceof Runner) ({ host: this.attempt, workflow: this.workflow } = run.internals);
-    else this.attempt = this.#plain = (run as Run<never> & Pick<PlainRun, "internals">).internals;
+    if (run instanceof Runner) this.workflow = run.internals.workflow;
+    else this.#plain = (run as Run<never> & Pick<PlainRun, "internals">).internals;
     if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
+  }
+
+  /** It changes when a workflow resumes from memory. */
+  get attempt(): Attempt | Host {
+    return this.#plain ?? (this.run as Runner).internals.host;
   }
 
   /** Is aborted by `stop`. */

@@ -24,6 +24,7 @@ export interface Registration {
   result?: Schema;
   version?: number;
   checkable?: boolean;
+  keepInMemory?: boolean;
   /** Marks a failure handler, with the schema of the failed job's input. */
   failure?: { input?: Schema };
 }

@@ -9,7 +9,12 @@ const longBytes = 2 << 20;
 /** What is known about the steps and waits of a job, by their paths. */
 export class Journal {
   readonly #calls = new Map<string, wire.Call>();
-  readonly #sizes = new Map<string, number>();
+  /** The paths of the outcomes that `#bytes` counts, and of those that it has yet to count. */
+  readonly #measured = new Set<string>();
+  readonly #unmeasured: string[] = [];
+  #bytes = 0;
+  /** The paths of the children, by their IDs. */
+  readonly childPaths = new Map<string, string>();
   /** The paths of earlier attempts that a replay is expected to reach, and has not reached yet. */
   readonly unreached = new Set<string>();
   /** For a deploy check: a value whose field seems to have been renamed. */
@@ -67,16 +72,20 @@ export class Journal {
     return step;
   }
 
+  /** Returns the encoded size of the values of all outcomes. */
+  valueBytes(): number {
+    for (const path of this.#unmeasured.splice(0)) {
+      const outcome = this.outcome(path);
+      if (!outcome || this.#measured.has(path)) continue;
+      this.#measured.add(path);
+      this.#bytes += outcome.large_value?.size ?? Buffer.byteLength(stringify(outcome.value));
+    }
+    return this.#bytes;
+  }
+
   /** Reports whether the job should continue as new. */
   isLong(): boolean {
-    let bytes = 0;
-    for (const { path, done, value, large_value } of this.calls) {
-      if (!done) continue;
-      const size = this.#sizes.get(path) ?? large_value?.size ?? Buffer.byteLength(stringify(value));
-      this.#sizes.set(path, size);
-      bytes += size;
-    }
-    return this.#sizes.size >= longCalls || bytes >= longBytes;
+    return this.valueBytes() >= longBytes || this.#measured.size >= longCalls;
   }
 
   merge(news: wire.Call): wire.Call {
@@ -85,6 +94,8 @@ export class Journal {
     const call = { ...this.#calls.get(news.path), ...news, error: news.error };
     if (news.error && news.type === undefined) call.interrupted = true;
     this.#calls.set(call.path, call);
+    if (call.done) this.#unmeasured.push(call.path);
+    if (news.child_id) this.childPaths.set(news.child_id, call.path);
     if (call.done && call.error && call.sequence > (this.lastFailure?.sequence ?? 0)) this.lastFailure = call;
     return call;
   }

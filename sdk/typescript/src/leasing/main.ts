@@ -24,7 +24,7 @@ const requests = {
   AdvanceJobs: new Requests(link, leases, "AdvanceJobs"),
   FinishJobs: new Requests(link, leases, "FinishJobs"),
 };
-const journals = new Journals(link.transport);
+const journals = new Journals(link);
 const drain = new AbortController();
 const poller = new Poller(link, leases, requests.FinishJobs, journals, drain.signal);
 
@@ -41,6 +41,8 @@ parentPort?.on("message", (messages: ToThread[]) => {
       poller.noteRun(message.ms);
     } else if (message.type === "free") {
       poller.free(message.key);
+    } else if (message.type === "ended") {
+      journals.noteEnd(message.key, message.jobId, message.bytes);
     } else if (message.type === "hung") {
       poller.setHung(message.count);
     } else if (message.type === "lent") {

@@ -171,9 +171,12 @@ export class Poller {
 
   async #handOver({ key, lease, trust }: HeldLease, job: wire.Attempt): Promise<void> {
     const stop = this.#stop;
+    const suspension = this.#journals.awaitReader(job);
+    if (suspension) await suspension;
     this.#journals.restore(job);
     for (let tries = 0; trust.valid && !stop.aborted;) {
       if (job.journal_after === undefined) {
+        this.#journals.noteStart(key, job);
         this.#link.post({ type: "attempt", key, job, trust: trust.cell });
         return;
       }
@@ -184,6 +187,7 @@ export class Poller {
         await sleep(retryDelay(tries++));
       }
     }
+    if (job.resumes !== undefined) this.#link.post({ type: "evict", key: job.resumes });
     await this.#finishes.request(key, stringify({ lease, release: true }));
     this.free(key);
   }

@@ -24,6 +24,9 @@ export interface ThreadConfig {
   certificates: string[] | undefined;
   /** Encoded JobSchedule messages. */
   schedules: string[];
+  /** The kinds whose workflows are kept in memory. */
+  keptKinds: string[];
+  cacheLimits: { maxBytes?: number; idleMs?: number } | undefined;
 }
 
 /** The attempts that have lent their slots. */
@@ -47,6 +50,8 @@ export type ToThread =
   | { type: "yielded"; key: number }
   | { type: "ran"; ms: number }
   | { type: "free"; key: number }
+  // Follows each attempt of a kept kind. With `bytes`, its workflow stays until the thread evicts or resumes it.
+  | { type: "ended"; key: number; jobId: string; bytes?: number }
   | { type: "hung"; count: number }
   | { type: "lent"; lending: Lending }
   | { type: "trust"; certificates: string[] }
@@ -59,6 +64,7 @@ export type FromThread =
   | { type: "blocked"; key: number; waitedMs: number; needsStore: boolean }
   | { type: "cancel"; key: number; reason: string }
   | { type: "gone"; key: number; status: wire.Status }
+  | { type: "evict"; key: number }
   | { type: "warn"; message: string; fields: Record<string, unknown> }
   | { type: "fatal"; code: string; message: string }
   | { type: "drained" };

@@ -15,7 +15,14 @@ import { Worker, type WorkerOptions } from "./worker.js";
 type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
 type Workflow<Input, Result> = (run: WorkflowRun, input: Input) => Result | PromiseLike<Result>;
 
-type WorkflowOptions = Omit<DefinitionOptions, "input" | "result" | "once">;
+type WorkflowOptions = Omit<DefinitionOptions, "input" | "result" | "once"> & {
+  /**
+   * Keeps a suspended workflow in its worker for up to a minute, so that the next attempt there resumes it instead of
+   * replaying it. Use it for large maps and long loops. Such a workflow must not hold a lock, a fencing token or a
+   * resource of a hook across a wait. The default is false.
+   */
+  keepInMemory?: boolean;
+};
 type Defaults = JobOptions & { input?: undefined; result?: undefined };
 type FailureOptions<Input> = Pick<DefinitionOptions, "version" | "checkable"> & { input?: Schema<unknown, Input> };
 
@@ -101,7 +108,9 @@ export class Holdfast extends Client {
       throw new TypeError("app.workflow needs a function: to only submit, use app.job");
     const { version = 1, checkable = true, once } = options;
     if (once) throw new TypeError("a workflow cannot run at most once: pass once to its steps");
-    return this.#define(this.#workflows, kind, { ...options, version, checkable }, workflow);
+    const { keepInMemory = false }: WorkflowOptions = options;
+    if (typeof keepInMemory !== "boolean") throw new TypeError("keepInMemory must be true or false");
+    return this.#define(this.#workflows, kind, { ...options, version, checkable }, workflow, { keepInMemory });
   }
 
   /**
@@ -123,7 +132,7 @@ export class Holdfast extends Client {
     if (typeof handler !== "function") throw new TypeError("app.failureHandler needs a function");
     checkNames("failureHandler", options, ["input", "version", "checkable"]);
     const { input, version, checkable } = options;
-    this.#define(this.#handlers, kind, { version, checkable }, handler, { input });
+    this.#define(this.#handlers, kind, { version, checkable }, handler, { failure: { input } });
     return { kind, handlesFailure: true };
   }
 
@@ -132,7 +141,7 @@ export class Holdfast extends Client {
     kind: string,
     options: DefinitionOptions,
     handler: Registration["handler"] | undefined,
-    failure?: Registration["failure"],
+    { failure, keepInMemory }: Pick<Registration, "failure" | "keepInMemory"> = {},
   ): JobDefinition {
     if (handler) {
       // A workflow would get the failure jobs of its kind, without their failed jobs.
@@ -143,7 +152,7 @@ export class Holdfast extends Client {
       if (version !== undefined && !(Number.isInteger(version) && version >= 1 && version <= maxHandlerVersion)) {
         throw new RangeError(`version must be an integer from 1 to ${maxHandlerVersion}, got ${version}`);
       }
-      handlers.set(kind, { handler, input, result, version, checkable, failure });
+      handlers.set(kind, { handler, input, result, version, checkable, failure, keepInMemory });
     }
     const what = `the input of a "${kind}" job`;
     const checked = (input: unknown) => encodeInput(this.logger, kind, input, options);

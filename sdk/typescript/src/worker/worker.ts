@@ -40,6 +40,8 @@ import type * as wire from "../values/wire.js";
 import { Attempt as WorkflowAttempt } from "../workflow/attempt.js";
 import { installGuards } from "../workflow/guards.js";
 import { Host as WorkflowHost } from "../workflow/host.js";
+import type { Replay } from "../workflow/replay.js";
+import { watchStores } from "../workflow/stores.js";
 import { runAttempt } from "../workflow/worker-host.js";
 import { chaosReporter } from "./chaos.js";
 import { HungHandlers } from "./hung.js";
@@ -85,6 +87,8 @@ export interface WorkerOptions {
   version?: string;
   /** @internal Replays each workflow once more before it completes. */
   verifies?: boolean;
+  /** @internal Lets a test evict workflows sooner. */
+  cacheLimits?: ThreadConfig["cacheLimits"];
 }
 
 type Services = WorkerServices & { delays: Delays; noteRun: () => void };
@@ -94,6 +98,9 @@ const minLeaseTtlMs = runtime === "Node.js" ? 200 : 2000;
 const minPrefetchTtlMs = 1000;
 /** With the default drain timeout, it stays below the 30 s grace period of most process supervisors. */
 const stopTimeoutMs = 10_000;
+const replayWarning =
+  "a worker has replayed over 10,000 calls of this job: " +
+  "set keepInMemory: true on the workflow if its waits take under a minute, or continue as new";
 
 /** @internal Runs handlers for the jobs that its thread leases. */
 export class Worker {
@@ -128,6 +135,8 @@ export class Worker {
   /** By the ID of a job, the key of its latest attempt, until that ends. */
   readonly #latest = new Map<string, number>();
   readonly #replies = new BoxedMap<(reply: Reply) => void>();
+  /** The suspended workflows, by the keys of their last attempts. The thread says when to resume or close them. */
+  readonly #kept = new Map<number, Replay>();
   #draining = false;
   #polling = true;
   #stopped = false;
@@ -193,7 +202,9 @@ export class Worker {
     if (listed.length > 0) Object.assign(worker, { workflows: listed });
     const { connection } = transport;
     const certificates = defaultCertificates(connection);
-    const workerData: ThreadConfig = { connection, worker, leaseMs, maxHung, prefetch, certificates, schedules };
+    const keptKinds = [...workflows.keys()].filter((kind) => this.#keeps(kind));
+    const config = { connection, worker, leaseMs, maxHung, prefetch, certificates, schedules };
+    const workerData: ThreadConfig = { ...config, keptKinds, cacheLimits: options.cacheLimits };
     // The application's flags, such as loaders and --input-type, are not meant for this script.
     this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
   }
@@ -231,6 +242,7 @@ export class Worker {
     stopWatching();
     for (const attempt of this.#attempts.values()) attempt.gone(lost);
     for (const reply of this.#replies.values()) reply(lost);
+    for (const key of this.#kept.keys()) this.#takeKept(key)?.workflow.close();
     this.#hung.stop();
     // The caller may exit next, so the handlers that are still suspended unwind first.
     await new Promise((resolve) => setImmediate(resolve));
@@ -260,6 +272,9 @@ export class Worker {
       }
       case "gone":
         this.#attempts.get(message.key)?.gone(message.status);
+        break;
+      case "evict":
+        this.#takeKept(message.key)?.workflow.close();
         break;
       case "warn":
         this.#logger.warn(message.message, message.fields);
@@ -318,13 +333,25 @@ export class Worker {
     // A workflow with a hung step keeps its slot.
     const held = (): number => (host.functions.size > 0 ? Infinity : host.heldBytes());
     const services = this.#servicesFor(key, job, (): Run => attempt.replay.run, held);
-    const host = new WorkflowHost(job, trust, services, this.#workflows.get(job.kind) as Registration);
-    const attempt = new WorkflowAttempt(host);
+    const registration = this.#workflows.get(job.kind) as Registration;
+    const kept = job.resumes === undefined ? undefined : this.#takeKept(job.resumes);
+    const host = new WorkflowHost(job, trust, services, registration, kept?.host);
+    const attempt = new WorkflowAttempt(host, kept);
     host.verifies = this.#verifies;
+    host.keeps = this.#keeps(job.kind);
     this.#attempts.set(key, host);
-    if (this.#draining) host.halt();
+    // Without its workflow, the attempt would take the end of the journal for all of it.
+    if (this.#draining || (job.resumes !== undefined && !kept)) host.halt();
+    if (job.replays_much && !registration.keepInMemory && !job.checking)
+      host.warnings.add(codes.workflowReplays, replayWarning);
+    const endWatch = host.keeps && this.#hooks.length > 0 ? watchStores() : undefined;
     const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(attempt.replay.run));
-    observation.end(await observation.around(() => runAttempt(host, attempt)));
+    const ending = await observation.around(() => {
+      if (endWatch) host.setStores(endWatch());
+      return runAttempt(host, attempt);
+    });
+    observation.end(ending);
+    if (host.keeps) this.#keep(key, attempt.replay);
     services.noteRun();
     if (job.checking) await this.#endReplay(host, true);
     this.#slots.free(key);
@@ -332,6 +359,24 @@ export class Worker {
     while (host.functions.size > 0) await host.awaitNews(Infinity);
     this.#hung.remove(key);
     this.#free(key);
+  }
+
+  /** Tests and the deploy check always replay, so that they find nondeterminism before production does. */
+  #keeps(kind: string): boolean {
+    return this.#workflows.get(kind)?.keepInMemory === true && !this.#verifies && !this.#transport.connection.checking;
+  }
+
+  #keep(key: number, replay: Replay): void {
+    const { host, workflow } = replay;
+    if (this.#draining || this.#stopped) workflow.close();
+    if (!workflow.closed) this.#kept.set(key, replay);
+    this.#post({ type: "ended", key, jobId: host.job.lease.job_id, bytes: workflow.closed ? undefined : replay.bytes });
+  }
+
+  #takeKept(key: number): Replay | undefined {
+    const replay = this.#kept.get(key);
+    this.#kept.delete(key);
+    return replay;
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {

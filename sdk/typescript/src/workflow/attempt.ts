@@ -3,12 +3,13 @@ import { Parked } from "../runtime/aborts.js";
 import { shortLived } from "../runtime/garbage.js";
 import { describe } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
+import type { Call } from "./calls.js";
 import { outcomeOf } from "./ending.js";
 import type { Execution } from "./execution.js";
 import type { Host } from "./host.js";
 import { Replay } from "./replay.js";
 import { Steps } from "./steps.js";
-import { Agenda, nextTimeout, rejectionsOf } from "./waits.js";
+import { Agenda, rejectionsOf } from "./waits.js";
 import { wakeAdvice, type Workflow } from "./workflow.js";
 import { fitting, type Question, Writes } from "./writes.js";
 
@@ -29,8 +30,9 @@ export class Attempt {
   #askAt = Infinity;
   #rejections = new Map<string, object>();
 
-  constructor(host: Host) {
-    this.replay = new Replay(host);
+  /** `kept` is what an earlier attempt has left in memory. */
+  constructor(host: Host, kept?: Replay) {
+    this.replay = kept?.moveTo(host) ?? new Replay(host);
     this.#host = host;
     this.#workflow = this.replay.workflow;
     this.#steps = new Steps(host, this.#workflow);
@@ -38,9 +40,19 @@ export class Attempt {
     this.#continued = host.job.workflow?.continued === true;
     // This stops the steps even while a request is in flight.
     host.onHalt = shortLived((why) => {
-      this.#workflow.close();
+      this.#closeOrKeep();
       for (const run of this.#steps.running) run.interrupt(why);
     });
+  }
+
+  #closeOrKeep(): void {
+    const { keeps, suspension, functions } = this.#host;
+    if (keeps && suspension && functions.size === 0) {
+      this.#workflow.replaying = true;
+      if (suspension.outlook) this.#workflow.index?.note(suspension.outlook);
+    } else {
+      this.#workflow.close();
+    }
   }
 
   /** Resolves when the host has halted, and so has the outcome of the attempt. */
@@ -62,7 +74,7 @@ export class Attempt {
     const [host, workflow, steps] = [this.#host, this.#workflow, this.#steps];
     host.proceed();
     if (host.job.attempt > 1 || host.writes.length > 0 || this.#continued) {
-      steps.inherited = new Set([...workflow.open.values(), ...workflow.givenUp]);
+      steps.inherited = new Set([...this.#openSteps(), ...workflow.givenUp]);
       await this.#recoverCommits();
     }
     // They alternate, so that neither fast steps nor frequent signals starve the others.
@@ -80,9 +92,14 @@ export class Attempt {
     }
   }
 
+  #openSteps(): Call[] {
+    const { index, open } = this.#workflow;
+    return [...(index?.others ?? open.values())].filter((call) => call.type === "step");
+  }
+
   /** Precedes any other input, which might give up a SQL step that has committed. */
   async #recoverCommits(): Promise<void> {
-    for (const call of [...this.#workflow.open.values()]) {
+    for (const call of this.#openSteps()) {
       const run = call.givenUp || this.#workflow.done ? undefined : this.#steps.nextRun(call);
       const record = await run?.recover();
       if (run && record) await this.#store([this.#steps.settle(run, record)]);
@@ -102,7 +119,7 @@ export class Attempt {
   #storeUrgentInput(): Promise<void> | undefined {
     const turn = this.#workflow.turn + 1;
     if (this.#committing) return this.#awaitCommit(this.#committing);
-    if (this.#workflow.pending.size > 0) return this.#storePending();
+    if (this.#workflow.pending.first) return this.#storePending(this.#workflow.pending.first.item);
     if (this.#continued || this.replay.withdrawn.size > 0) {
       this.#continued = false;
       return this.#store([{ path: `work.continue/${turn}`, continued: [...this.replay.withdrawn] }]);
@@ -125,8 +142,8 @@ export class Attempt {
   }
 
   /** Lists the oldest outcome that is stored and awaited, but is no input yet. */
-  async #storePending(): Promise<void> {
-    const [call, outcome] = [...this.#workflow.pending].reduce((a, b) => (b[1].sequence < a[1].sequence ? b : a));
+  async #storePending(call: Call): Promise<void> {
+    const outcome = this.#workflow.storedOutcome(call) as wire.Call;
     // A mismatch must not be stored, or no rollback of the deploy could replay the job.
     this.replay.compareInput(call, { kept: true });
     this.replay.compareOutcome(call, outcome);
@@ -146,12 +163,13 @@ export class Attempt {
   /** Stores the queued records, and asks the node what is ready or suspends the job. */
   async #ask(): Promise<void> {
     const agenda = new Agenda(this.#host, this.#workflow, this.#steps);
-    if (agenda.waits.length === 0 && agenda.timeout.untilMs <= this.#writes.nowMs) return this.#fire(agenda);
+    if (!agenda.hasWaits && agenda.timeout.untilMs <= this.#writes.nowMs) return this.#fire(agenda);
     const question = this.#questionFor(agenda);
     if (question) {
       this.#asked = JSON.stringify(question);
-      const waits = agenda.waits.map((wait) => ({ ...wait, ...this.#rejections.get(wait.path) }));
-      const status = await this.#writes.write([], [], { ...question, waits });
+      const { waits: listed = [], omitted } = agenda.index?.list(this.#writes.nowMs) ?? {};
+      const waits = [...listed, ...agenda.waits].map((wait) => ({ ...wait, ...this.#rejections.get(wait.path) }));
+      const status = await this.#writes.write([], [], { ...question, waits, omitted });
       this.#askAt = this.#host.now() + (status.recheck_ms || 1000);
       await this.#apply(status, agenda);
     } else if (this.#writes.due) {
@@ -167,15 +185,15 @@ export class Attempt {
   }
 
   /** Returns undefined if the node can have no news. */
-  #questionFor({ busy, handsBack, waits, timeout }: Agenda): Question | undefined {
+  #questionFor({ busy, handsBack, waits, hasWaits, index, timeout }: Agenda): Question | undefined {
     if (!busy && handsBack) throw new Parked();
-    if (!busy && waits.length === 0 && !timeout.path) this.#reportDeadlock();
+    if (!busy && !hasWaits && !timeout.path) this.#reportDeadlock();
     const now = this.#host.now();
     const leftMs = this.#writes.localTime(timeout.untilMs) - now;
     const suspend = !busy && leftMs > shortWaitMs;
     const question = { waits, until_ms: timeout.path ? timeout.untilMs : undefined, suspend };
-    if (leftMs <= 0) return question;
-    if (waits.length > 0 || suspend || (timeout.path && this.#host.job.time_skipping))
+    if (leftMs <= 0 || index?.changed) return question;
+    if (hasWaits || suspend || (timeout.path && this.#host.job.time_skipping))
       return JSON.stringify(question) !== this.#asked || now >= this.#askAt ? question : undefined;
     this.#asked = "";
     this.#askAt = Infinity;
@@ -196,7 +214,8 @@ export class Attempt {
     for (const run of granted.flatMap((path) => this.#steps.runAt(path) ?? [])) run.meter.granted = true;
     for (const path of stale) this.#steps.runAt(path)?.meter.clear();
     this.#rejections = await rejectionsOf(this.#workflow, offers);
-    if (timer_due || [offers, resolved, granted, stale].some((news) => news.length > 0)) {
+    if (status.outlook) agenda.index?.note(status.outlook, this.#rejections.size > 0);
+    if (timer_due || agenda.index?.changed || [offers, resolved, granted, stale].some((news) => news.length > 0)) {
       this.#asked = "";
       this.#host.changed();
     }
@@ -216,7 +235,7 @@ export class Attempt {
     const call = this.#workflow.open.get(entry.path);
     const run = this.#steps.runAt(entry.path);
     if (call && entry.done) {
-      this.#workflow.pending.set(call, entry);
+      this.#workflow.notePending(call);
       this.#steps.forget(call);
     } else if (run) {
       run.inBackoff = false;
@@ -242,7 +261,7 @@ export class Attempt {
   }
 
   #rest(): Promise<void> {
-    const timeoutAt = this.#writes.localTime(nextTimeout(this.#workflow).untilMs);
+    const timeoutAt = this.#writes.localTime(this.#workflow.nextTimeout().untilMs);
     return this.#host.awaitNews(Math.min(this.#askAt, timeoutAt, this.#steps.nextCheckAt));
   }
 }

@@ -31,6 +31,8 @@ export interface Body {
 /** A branch that awaits one call, or several. */
 export interface Waiter {
   remaining: number;
+  /** It has begun as a wait for all of several calls. */
+  readonly isGroup: boolean;
   /** A failure counts like any other outcome. */
   readonly settle: boolean;
   resolve(last: Call): void;
@@ -50,6 +52,8 @@ export interface Call {
   readonly disposers: (() => void)[];
   /** A timer fires no earlier than this. */
   dueMs?: number;
+  /** The path of the timeout of a signal wait. */
+  timeoutPath?: string;
   digest?: string;
   needs?: Needs;
   /** A step whose outcome is stored has none. */

@@ -67,7 +67,8 @@ export class Execution implements RunningStep {
   launch(): Promise<void> {
     this.launched = true;
     const position = { ...this.#workflow.root, step: this };
-    return this.#body.context.runInAsyncScope(() => positions.run(position, () => this.#run()));
+    const run = () => positions.run(position, () => this.#run());
+    return this.#body.context.runInAsyncScope(() => this.#host.inThisAttempt(run));
   }
 
   interrupt(why: string, name = "AbortError"): void {

@@ -22,6 +22,7 @@ import { type Encoded, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import type { Call } from "./calls.js";
 import { isTimeout } from "./causes.js";
+import { noStores, type Stores, swapStores } from "./stores.js";
 import { outsideWorkflow } from "./workflow.js";
 
 export const release: wire.Outcome = { release: true };
@@ -29,12 +30,18 @@ export const release: wire.Outcome = { release: true };
 const maxWarningsPerCode = 5;
 const patienceMs = 1000;
 
+type Advance = { records: wire.JobRecord[]; suspend?: boolean };
+
 export class Host implements LeasedAttempt {
   readonly job: wire.Attempt;
   readonly host: WorkerServices;
   readonly registration: Registration;
-  readonly journal = new Journal([]);
-  readonly writes: wire.Turns[] = [];
+  readonly journal: Journal;
+  readonly writes: wire.Turns[];
+  /** For a workflow that was kept in memory: how many writes it has applied, and the paths of the new entries. */
+  readonly resumed: { applied: number; paths: string[] } | undefined;
+  /** That workflow has yet to apply the other writes. */
+  catchingUp: boolean;
   /** The cluster's times at which the job first started, and at which this attempt did. */
   readonly startedMs: number;
   readonly leasedMs: number;
@@ -49,11 +56,17 @@ export class Host implements LeasedAttempt {
   readonly notes = new Map<string, wire.JobRecord>();
   /** A test replays each workflow once more before it completes. */
   verifies = false;
+  /** The workflow stays in memory if the job is suspended. */
+  keeps = false;
+  /** With more open waits than this, a request omits those that cannot be ready first. */
+  fewWaits = 32;
   cancelReason: string | undefined;
   /** The outcome for FinishJobs, once the workflow no longer has a say in it. */
   verdict: wire.Outcome | undefined;
   /** The status with which the lease has ended. */
   ended: wire.Status | undefined;
+  /** That status, if it has suspended the job and confirms all records. The one for a repeated request may not. */
+  suspension: wire.Status | undefined;
   onHalt: ((why: string) => void) | undefined;
   readonly #trust: Trust;
   readonly #stop = new LazyController();
@@ -65,20 +78,48 @@ export class Host implements LeasedAttempt {
   #holdsWork = () => false;
   #sendingBytes = () => 0;
   #yielded = false;
+  /** What hooks have set for this attempt, and for the one that started the workflow. */
+  #stores = noStores;
+  #firstStores: Stores;
 
-  constructor(job: wire.Attempt, trust: Trust, services: WorkerServices, registration: Registration) {
+  /** `previous` has left the workflow in memory, and the job has only the entries that it has not read. */
+  constructor(job: wire.Attempt, trust: Trust, services: WorkerServices, registration: Registration, previous?: Host) {
     this.job = job;
     this.host = services;
     this.registration = registration;
     this.#trust = trust;
     this.output = new Output(this, services.outbox);
     this.cancelReason = job.cancel_reason;
+    this.journal = previous?.journal ?? new Journal([]);
+    this.writes = previous?.writes ?? [];
+    this.resumed = previous && { applied: this.writes.length, paths: job.journal.map(({ path }) => path) };
+    this.catchingUp = previous !== undefined;
+    this.#firstStores = previous ? previous.#firstStores : noStores;
+    // The new entries repeat the writes of the previous attempt, now with their sequences.
+    this.writes.length = this.writes.findLastIndex(({ sequence }) => sequence !== undefined) + 1;
     for (const entry of job.journal.splice(0)) {
       if (entry.turns) this.writes.push({ ...entry.turns, sequence: entry.sequence });
       else this.journal.merge(entry);
     }
     this.leasedMs = job.workflow?.now_ms ?? 0;
     this.startedMs = (this.writes[0] ?? job.workflow)?.started_ms || this.leasedMs;
+  }
+
+  // Async contexts.
+
+  setStores(stores: Stores): void {
+    this.#stores = stores;
+    if (!this.resumed) this.#firstStores = stores;
+  }
+
+  /** Goes from the context of workflow code to that of a step or hook. */
+  inThisAttempt<T>(fn: () => T): T {
+    return swapStores(this.#firstStores, this.#stores, fn);
+  }
+
+  /** Goes the other way, or the stores that an abort listener inherits would later pass for the workflow's own. */
+  inFirstAttempt<T>(fn: () => T): T {
+    return swapStores(this.#stores, this.#firstStores, fn);
   }
 
   // Time. Tests simulate it by replacing `now` and `after`.
@@ -198,8 +239,16 @@ export class Host implements LeasedAttempt {
   }
 
   fault(failure: wire.Failure): void {
-    this.warn("job attempt failed", { code: failure.code, error: failure.message });
-    this.halt({ failure });
+    const { code, message: error } = failure;
+    const diverged = code === codes.replayDiverged || code === codes.stepChanged;
+    // A workflow in memory may have read an old setting, so only a replay from the start can fail this way.
+    if (this.catchingUp || (this.resumed && diverged)) {
+      this.warn("the workflow in memory differs from its journal, so the next attempt replays it", { code, error });
+      this.halt();
+    } else {
+      this.warn("job attempt failed", { code, error });
+      this.halt({ failure });
+    }
   }
 
   fail(code: Code, message: string): never {
@@ -251,7 +300,8 @@ export class Host implements LeasedAttempt {
   }
 
   observeSpawn(path: string, child: Parameters<WorkerServices["observeChild"]>[0]): void {
-    this.spawns.set(path, this.host.observeChild(child));
+    const submission = this.inThisAttempt(() => this.host.observeChild(child));
+    this.spawns.set(path, submission);
   }
 
   async request(method: Method, fields: object, upload?: Upload): Promise<Reply> {
@@ -264,7 +314,7 @@ export class Host implements LeasedAttempt {
   }
 
   /** Returns the status for a JobAdvance, unless the attempt is over. */
-  async advance(request: object, upload: Upload | undefined, holdsWork: () => boolean): Promise<wire.Status> {
+  async advance(request: Advance, upload: Upload | undefined, holdsWork: () => boolean): Promise<wire.Status> {
     this.#holdsWork = holdsWork;
     // A replay does not write the text again that came before a record.
     await this.output.flush();
@@ -272,6 +322,8 @@ export class Host implements LeasedAttempt {
     const reply = await this.request("AdvanceJobs", request, upload);
     if ("rejected" in reply) this.fail(reply.proxyFault ?? codes.invalidStep, reply.rejected);
     if (this.#yielded && upload) this.host.receipts.keep(this.job.lease.job_id, upload);
+    if (request.suspend && reply.state === "suspended" && reply.recorded.length === request.records.length)
+      this.suspension = reply;
     if (!this.#yielded && reply.state !== "running") this.gone(reply);
     if (!this.recording) throw new Parked();
     this.cancelReason ??= reply.cancel_reason;

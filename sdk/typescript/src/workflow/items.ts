@@ -35,12 +35,14 @@ export class Item {
     if (!this.#slots.running.delete(this)) return;
     this.withdrawnAt = turn;
     this.#slots.held.add(this);
+    this.#slots.workflow.heldItems.add(this);
     this.#slots.fill();
   }
 
   resume(): void {
-    if (this.withdrawnAt > 0) this.#resumedMs = this.#slots.clock.nowMs;
+    if (this.withdrawnAt > 0) this.#resumedMs = this.#slots.workflow.nowMs;
     this.withdrawnAt = 0;
+    this.#slots.workflow.heldItems.delete(this);
     this.#slots.queued.delete(this);
     this.#slots.running.add(this);
   }
@@ -54,7 +56,7 @@ export class Item {
 }
 
 export class Slots {
-  readonly clock: { readonly nowMs: number };
+  readonly workflow: { readonly nowMs: number; readonly heldItems: Set<Item> };
   readonly scope: string;
   readonly outer: Item | undefined;
   readonly running = new Set<Item>();
@@ -66,13 +68,13 @@ export class Slots {
 
   /** `start` begins the next item, and returns false if there is none. */
   constructor(
-    clock: Slots["clock"],
+    workflow: Slots["workflow"],
     scope: string,
     limit: number,
     outer: Item | undefined,
     start: (item: Item) => boolean,
   ) {
-    this.clock = clock;
+    this.workflow = workflow;
     this.scope = scope;
     this.outer = outer;
     this.#limit = limit;

@@ -1,9 +1,11 @@
 // Delivers the inputs of writes, and compares the calls that follow. Spec 17.2.
 // New writes take the same way as stored ones, so the first run cannot differ from a replay.
 import { displayPath } from "../jobs/path.js";
+import { Parked } from "../runtime/aborts.js";
 import { runtime } from "../runtime/runtime.js";
 import { codes } from "../values/codes.js";
 import { describe, ifUndone } from "../values/failure.js";
+import { stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import { type Call, describeCalls, onlyIn, repairCommands } from "./calls.js";
 import type { Host } from "./host.js";
@@ -14,6 +16,10 @@ import { type Observer, Workflow } from "./workflow.js";
 const { bun, deno, node } = process.versions;
 export const runtimeVersion = `${runtime} ${parseInt(bun ?? deno ?? node)}`;
 
+/** Estimates of what a workflow retains, apart from its values. */
+const workflowBytes = 16 << 10;
+const callBytes = 1024;
+const writeBytes = 256;
 /** Leaves room for the advice in a message. */
 const maxThrownLength = 800;
 const callsAdvice = "After a deploy, raise the version and branch on run.handlerVersion, or roll back";
@@ -41,7 +47,7 @@ export class Replay {
   recordedTurn = -1;
   /** The first difference from the journal. */
   mismatch: string | undefined;
-  readonly #host: Host;
+  #host: Host;
   readonly #without: ReadonlySet<string> | undefined;
   /** The paths of the calls that now have another input, by their recorded digests and patterns. */
   readonly #changed = new Map<string, string>();
@@ -55,24 +61,59 @@ export class Replay {
     this.#without = without;
   }
 
-  /** Replays the stored writes. The turns of the last one are new, as no write follows it. */
+  get host(): Host {
+    return this.#host;
+  }
+
+  /** Estimates the workflow's memory. Its variables are unknown, so each value counts for them and for the journal. */
+  get bytes(): number {
+    const { job, journal, writes } = this.#host;
+    const values = (job.large_input?.size ?? stringify(job.input).length) + journal.valueBytes();
+    return workflowBytes + this.workflow.calls.size * callBytes + writes.length * writeBytes + 2 * values;
+  }
+
+  /** Gives a workflow that was kept in memory to its next attempt. */
+  moveTo(host: Host): this {
+    this.#host = host;
+    this.workflow.job = host.job;
+    this.workflow.observer = host;
+    this.run.moveTo(host);
+    return this;
+  }
+
+  /** Replays the stored writes that the workflow has not had. The turns of the last one are new, as none follows it. */
   async start(): Promise<this> {
     const { workflow } = this;
-    const { writes, registration, job } = this.#host;
+    const { writes, job, resumed } = this.#host;
     const live = !this.#without && !job.checking;
+    const kept = live ? resumed : undefined;
+    const unapplied = writes.slice(kept?.applied);
+    if (workflow.closed) throw new Parked(); // it has broken a rule while it was kept
+    workflow.replaying = !live || unapplied.length > 0;
+    if (kept) for (const path of kept.paths) workflow.notePending(workflow.callAt(path));
+    else await this.#begin();
+    await this.#applyAll(unapplied, live);
+    this.#host.catchingUp = false;
+    if (this.#without) workflow.close();
+    return this;
+  }
+
+  async #begin(): Promise<void> {
+    const { registration } = this.#host;
     const stored = await this.#host.input();
-    workflow.replaying = !live || writes.length > 0;
-    await workflow.start(async () => {
-      const input = await inputOf(workflow, registration.input, stored);
+    await this.workflow.start(async () => {
+      const input = await inputOf(this.workflow, registration.input, stored);
       return await registration.handler(this.run as never, input as never);
     });
+  }
+
+  async #applyAll(writes: wire.Turns[], live: boolean): Promise<void> {
+    const { workflow } = this;
     for (const write of writes) {
       if (workflow.closed) break;
       workflow.replaying = !live || write !== writes.at(-1);
       await this.apply(write);
     }
-    if (this.#without) workflow.close();
-    return this;
   }
 
   async apply(write: wire.Turns): Promise<void> {
@@ -88,7 +129,7 @@ export class Replay {
       workflow.turn++;
       workflow.nowMs = Math.max(workflow.nowMs, write.at_ms ?? 0);
       const action = this.#actionFor(path, outcome);
-      if (action) await workflow.takeTurn(action);
+      if (action) await this.#host.inFirstAttempt(() => workflow.takeTurn(action));
     }
   }
 
@@ -197,7 +238,7 @@ export class Replay {
   #diverge(problem: string, advice = callsAdvice): void {
     const { workflow } = this;
     this.mismatch ??= problem;
-    if (this.#without || !workflow.job.strict) {
+    if (this.#without || (!workflow.job.strict && !this.#host.catchingUp)) {
       workflow.warnings.add(codes.replayDiverged, problem);
       return;
     }

@@ -35,25 +35,31 @@ type Options = StepOptions & { schema?: Schema };
 export class Runner implements WorkflowRun {
   readonly id: string;
   readonly kind: string;
-  readonly attempt: number;
-  readonly labels: Readonly<Record<string, string>>;
-  readonly fencingToken: number;
+  attempt!: number;
+  labels!: Readonly<Record<string, string>>;
+  fencingToken!: number;
   readonly handlerVersion: number;
-  readonly #host: Host;
+  #host!: Host;
   readonly #workflow: Workflow;
-  readonly #author: Author = { streams: new Map(), dropsLog: false };
+  #author!: Author;
 
   constructor(host: Host, workflow: Workflow) {
     const { job } = host;
     this.id = job.lease.job_id;
     this.kind = job.kind;
-    this.attempt = job.attempt;
-    this.labels = { ...job.labels };
-    this.fencingToken = job.lease.fencing_token;
     this.handlerVersion = job.handler_version ?? 0;
-    this.#host = host;
     this.#workflow = workflow;
+    this.moveTo(host);
     workflow.log = shortLived((text) => this.#write(sendLog, "log", text, workflow.position.step));
+  }
+
+  /** Sets all that belongs to an attempt. */
+  moveTo(host: Host): void {
+    this.attempt = host.job.attempt;
+    this.labels = { ...host.job.labels };
+    this.fencingToken = host.job.lease.fencing_token;
+    this.#host = host;
+    this.#author = { streams: new Map(), dropsLog: false };
   }
 
   /** For the integrations. */

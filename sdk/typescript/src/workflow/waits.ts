@@ -6,27 +6,27 @@ import type { Call, Waiter } from "./calls.js";
 import type { Execution } from "./execution.js";
 import type { Host } from "./host.js";
 import type { Steps } from "./steps.js";
+import { WaitIndex } from "./wait-index.js";
 import type { Workflow } from "./workflow.js";
 
 /** Every settlement repeats the waits, so a wide job sends only the oldest of those that are alike. */
 const maxAlike = 250;
-const maxTimeMs = 2 ** 50;
 
-/** Returns the earliest timeout that can fire, or one without a path and a deadline. */
-export function nextTimeout(workflow: Workflow): { path: string; untilMs: number } {
-  let next = { path: "", untilMs: Infinity };
-  for (const [path, { ms, startedMs, item, wait }] of workflow.timeouts) {
-    const untilMs = Math.min(Math.max(startedMs, workflow.continuedMs, item?.resumedMs ?? 0) + ms, maxTimeMs);
-    if (untilMs < next.untilMs && !item?.held && wait?.waiters.size !== 0) next = { path, untilMs };
-  }
-  return next;
+/** Returns the workflow's index if the next request should omit waits. */
+function indexOf({ job, fewWaits }: Host, workflow: Workflow): WaitIndex | undefined {
+  const { journal, open, heldItems } = workflow;
+  if (!job.workflow?.may_omit_waits || open.size <= fewWaits || heldItems.size > 0) return undefined;
+  workflow.index ??= new WaitIndex(journal, open);
+  return open.size - workflow.index.others.size > fewWaits ? workflow.index : undefined;
 }
 
 /** It is valid until the next input or response. */
 export class Agenda {
   readonly waits: wire.Wait[] = [];
+  /** If it is set, it has the timers, signal waits and children instead of `waits`. */
+  readonly index: WaitIndex | undefined;
   readonly startable: Execution[] = [];
-  readonly timeout: ReturnType<typeof nextTimeout>;
+  readonly timeout: ReturnType<Workflow["nextTimeout"]>;
   /** Something other than a wait keeps the job in the worker. */
   busy: boolean;
   /** A step is left to another worker, because a shutdown may cut off its only run. */
@@ -35,9 +35,10 @@ export class Agenda {
   readonly #alike = new Map<string, number>();
 
   constructor(host: Host, workflow: Workflow, steps: Steps) {
-    this.timeout = nextTimeout(workflow);
+    this.timeout = workflow.nextTimeout();
+    this.index = indexOf(host, workflow);
     this.busy = steps.running.size + steps.finished.size + steps.unwinding.size > 0 || steps.undos.holdsSuspension;
-    for (const call of workflow.open.values()) {
+    for (const call of this.index?.others ?? workflow.open.values()) {
       if (call.item?.held) continue;
       const run = steps.nextRun(call);
       if (run?.launched) continue;
@@ -46,6 +47,10 @@ export class Agenda {
       else if (call.question && workflow.isNew(call)) this.busy = true;
       else this.#addWait(call);
     }
+  }
+
+  get hasWaits(): boolean {
+    return this.waits.length > 0 || this.index !== undefined;
   }
 
   #addRun(host: Host, run: Execution, unwinding: boolean, canceled: boolean): void {

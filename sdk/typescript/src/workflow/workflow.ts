@@ -18,14 +18,17 @@ import type * as wire from "../values/wire.js";
 import { Block, Blocks } from "./blocks.js";
 import type { Call, Timeout, Waiter } from "./calls.js";
 import { endsJob, standingFor, timeoutScope } from "./causes.js";
+import { Heap } from "./heap.js";
 import type { Item, Slots } from "./items.js";
 import { captureStack, firstLine, withFrames } from "./lines.js";
 import { never, running, runRound } from "./loop.js";
+import type { WaitIndex } from "./wait-index.js";
 
 /** An aborted loop that catches every error would never end its turn. Beyond this limit, its next call does not settle. */
 const maxRejectionsInTurn = 100_000;
 /** A loop that also cleans up only gets a warning, because nothing tells it from a long queue of tasks. */
 const manyRejectingTurns = 100;
+const maxTimeMs = 2 ** 50;
 
 /** @internal A workflow that is dropped runs no `finally`, and so releases nothing. */
 export const wakeAdvice =
@@ -75,10 +78,9 @@ export interface Observer {
 
 /** @internal */
 export class Workflow implements ValueChecker {
-  readonly job: wire.Attempt;
+  job: wire.Attempt;
   readonly journal: Journal;
-  readonly warnings: Observer["warnings"];
-  readonly #observer: Observer;
+  observer: Observer;
   readonly root: Position = shortLived({ workflow: this, block: new Block(), scope: "" });
   readonly blocks = new Blocks(() => !this.done && this.#checkTurn("a function has ended, or a signal was aborted,"));
   turn = 0;
@@ -90,8 +92,16 @@ export class Workflow implements ValueChecker {
   readonly calls = new Map<string, Call>();
   /** The calls that some branch is awaiting. */
   readonly open = new Map<string, Call>();
+  /** It exists once the workflow has had many of them. */
+  index: WaitIndex | undefined;
   readonly timeouts = new Map<string, Timeout>();
+  /** The paths of the timeouts. A key may be earlier than the deadline, and is corrected when it comes first. */
+  readonly #deadlines = new Heap<string>();
+  /** For each signal name, the wait that was made last. */
+  readonly #newestWaits = new Map<string, Call>();
   readonly maps = new Set<Slots>();
+  /** The items of maps that a continue has left without their slots. */
+  readonly heldItems = new Set<Item>();
   cancelReason: string | undefined;
   canceledMs: number | undefined;
   openCleanups = 0;
@@ -111,8 +121,8 @@ export class Workflow implements ValueChecker {
   /** Records of defaults that restore nothing, and so can wait for the next write. */
   readonly deferred = new WeakSet<wire.JobRecord>();
   readonly givenUp: Call[] = [];
-  /** The open calls that have a stored outcome. */
-  readonly pending = new Map<Call, wire.Call>();
+  /** The open calls that have a stored outcome, by its sequence. */
+  readonly pending = new Heap<Call>();
 
   // How it has ended.
   fault: wire.Failure | undefined;
@@ -129,8 +139,11 @@ export class Workflow implements ValueChecker {
     this.job = job;
     this.journal = journal;
     this.nowMs = startedMs;
-    this.warnings = observer.warnings;
-    this.#observer = observer;
+    this.observer = observer;
+  }
+
+  get warnings(): Observer["warnings"] {
+    return this.observer.warnings;
   }
 
   // Turns.
@@ -161,10 +174,13 @@ export class Workflow implements ValueChecker {
 
   async takeTurn(first: () => void): Promise<void> {
     this.#rejections = 0;
+    // An item that gets its slot back in this turn has deadlines again.
+    if (this.heldItems.size > 0) for (const path of this.timeouts.keys()) this.#deadlines.set(path, 0);
     for (let next: typeof first | undefined = first; next && !this.closed; next = this.blocks.nextRelease()) {
       const action = next;
       await runRound(this, () => positions.run(this.root, action));
     }
+    if (this.heldItems.size === 0) return;
     // A held item may have a lock for which the items with the slots are waiting. Inner maps come first.
     for (const slots of [...this.maps].reverse()) {
       for (const item of slots.queued) {
@@ -188,6 +204,7 @@ export class Workflow implements ValueChecker {
     call.body = undefined; // its closure may retain a large value
     this.#endCall(call);
     for (const waiter of call.waiters) {
+      this.index?.remove(call, waiter);
       waiter.remaining--;
       if (waiter.remaining === 0 || (outcome.error && !waiter.settle)) waiter.resolve(call);
     }
@@ -263,6 +280,7 @@ export class Workflow implements ValueChecker {
       this.#warnIfDropped(call);
     } else {
       this.calls.set(path, call);
+      if (type === "signal") this.#newestWaits.set(nameOf(path), call);
       this.unrecorded.set(`${type} '${path}' in turn ${this.turn}`, call);
     }
     return call;
@@ -311,8 +329,11 @@ export class Workflow implements ValueChecker {
 
   /** Nothing tells the loser of a race from a branch that still needs its signal, so the wait has to stay open. */
   #warnIfSuperseded({ path, madeTurn }: Call): void {
-    const isLater = (call: Call) => call.type === "signal" && call.madeTurn > madeTurn;
-    const later = [...this.open.values()].find((call) => isLater(call) && nameOf(call.path) === nameOf(path));
+    const name = nameOf(path);
+    const isLater = (call: Call) => call.type === "signal" && call.madeTurn > madeTurn && nameOf(call.path) === name;
+    const newest = this.#newestWaits.get(name);
+    if (!newest || !isLater(newest)) return;
+    const later = this.open.get(newest.path) ?? [...this.open.values()].find(isLater);
     if (!later) return;
     const fact = `"${displayPath(path)}" took a signal while "${displayPath(later.path)}" was waiting`;
     const advice = "if it had lost a Promise.race, that signal is lost: use run.select with run.onSignal";
@@ -329,12 +350,14 @@ export class Workflow implements ValueChecker {
         stopListening();
         for (const call of calls) {
           call.waiters.delete(waiter);
+          this.index?.remove(call, waiter);
           if (call.waiters.size === 0) this.#closeCall(call);
         }
         end(result);
       };
       const waiter: Waiter = {
         remaining: count,
+        isGroup: count > 1,
         settle,
         resolve: (last) => leave(resolve, last),
         reject: (reason) => leave(reject, reason),
@@ -343,10 +366,18 @@ export class Workflow implements ValueChecker {
       for (const call of calls) {
         call.waiters.add(waiter);
         this.open.set(call.path, call);
-        const stored = this.storedOutcome(call);
-        if (stored) this.pending.set(call, stored);
+        this.index?.add(call, waiter);
+        this.notePending(call);
+        if (call.timeoutPath) this.#deadlines.set(call.timeoutPath, 0);
       }
     });
+  }
+
+  /** Marks a call as pending if it is open and has a stored outcome. */
+  notePending(call: Call | undefined): void {
+    if (!call || !this.open.has(call.path)) return;
+    const stored = this.storedOutcome(call);
+    if (stored) this.pending.set(call, stored.sequence);
   }
 
   async rejectCall(reason: unknown): Promise<never> {
@@ -371,7 +402,29 @@ export class Workflow implements ValueChecker {
     const error = new DOMException(message, "TimeoutError"); // only now does the stack have the workflow's line
     const fire = () => expire(standingFor(error, [path]));
     this.timeouts.set(path, { ms, startedMs: this.nowMs, block, item, wait, fire });
-    return () => this.timeouts.delete(path);
+    this.#deadlines.set(path, this.nowMs);
+    if (wait) wait.timeoutPath = path;
+    return () => {
+      this.timeouts.delete(path);
+      this.#deadlines.delete(path);
+    };
+  }
+
+  /** Returns the earliest timeout that can fire, or one without a path and a deadline. */
+  nextTimeout(): { path: string; untilMs: number } {
+    for (let first = this.#deadlines.first; first && first.key < Infinity; first = this.#deadlines.first) {
+      const untilMs = this.#deadlineOf(first.item);
+      if (untilMs === first.key) return { path: first.item, untilMs };
+      this.#deadlines.set(first.item, untilMs);
+    }
+    return { path: "", untilMs: Infinity };
+  }
+
+  #deadlineOf(path: string): number {
+    const timeout = this.timeouts.get(path);
+    if (!timeout || timeout.item?.held || timeout.wait?.waiters.size === 0) return Infinity;
+    const startedMs = Math.max(timeout.startedMs, this.continuedMs, timeout.item?.resumedMs ?? 0);
+    return Math.min(startedMs + timeout.ms, maxTimeMs);
   }
 
   /** That of a question may be the failure of the step that sends it. */
@@ -410,7 +463,7 @@ export class Workflow implements ValueChecker {
     const fault = failureFor(code, message);
     this.fault = fault;
     this.close();
-    outsideWorkflow(() => this.#observer.fault(fault));
+    outsideWorkflow(() => this.observer.fault(fault));
   }
 
   fail(code: Code, message: string): never {

@@ -13,6 +13,7 @@ export const { Attempt } = await load<typeof import("../../src/workflow/attempt.
 export const { Execution } = await load<typeof import("../../src/workflow/execution.js")>("workflow/execution");
 export const { WorkflowFuture } = await load<typeof import("../../src/workflow/groups.js")>("workflow/groups");
 export const { installGuards } = await load<typeof import("../../src/workflow/guards.js")>("workflow/guards");
+export const { Heap } = await load<typeof import("../../src/workflow/heap.js")>("workflow/heap");
 export const { Host } = await load<typeof import("../../src/workflow/host.js")>("workflow/host");
 export const { Runner } = await load<typeof import("../../src/workflow/run.js")>("workflow/run");
 export const { Steps } = await load<typeof import("../../src/workflow/steps.js")>("workflow/steps");

@@ -7,7 +7,7 @@ import { Counts } from "./oracle.js";
 import { describeProgram } from "./programs.js";
 import { range } from "./random.js";
 import { batchOf, programOf, scenarioOf } from "./scenario.js";
-import { playWithFaults, ViolationError } from "./trial.js";
+import { compareWithMemory, playWithFaults, ViolationError } from "./trial.js";
 
 const [from = NaN, to = NaN, stride, mixes] = process.argv.slice(2).map(Number);
 if (!(from < to)) throw new Error("usage: generated.js FROM TO [STRIDE [MIXES]]");
@@ -18,6 +18,9 @@ for (const seed of range(from, to)) {
   try {
     await playWithFaults(scenarioOf(program), seed, { stride, mixes, counts });
     await playWithFaults(batchOf(program), seed, { stride, mixes, counts });
+    await playWithFaults({ ...scenarioOf(program), omitsWaits: true, keepers: 2 }, seed, { stride, mixes, counts });
+    await compareWithMemory(scenarioOf(program), seed, counts);
+    await compareWithMemory(batchOf(program), seed, counts);
   } catch (error) {
     if (!(error instanceof ViolationError)) throw error;
     counts.add("violations");

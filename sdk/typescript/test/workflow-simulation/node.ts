@@ -5,7 +5,7 @@ import type * as wire from "../../src/values/wire.js";
 import type { Clock } from "./clock.js";
 import { Continuation, Entry, isFromCall, Journal, type Start } from "./journal.js";
 import type { Random } from "./random.js";
-import { offerOf, readyFirst } from "./waits.js";
+import { offerOf, outlookOf, readyFirst } from "./waits.js";
 
 const shortWaitMs = 200;
 const pollMs = 200;
@@ -35,6 +35,7 @@ export interface Advance {
   records: JobRecord[];
   turns?: wire.Turns;
   waits?: wire.Wait[];
+  omitted?: wire.Omitted;
   until_ms?: number;
   suspend?: boolean;
   cleaning_up: boolean;
@@ -151,7 +152,7 @@ export class SimulatedNode {
       strict: true,
       epoch: this.#epoch,
       cancel_reason: this.cancelReason,
-      workflow: { now_ms: this.#clock.now, started_ms: this.#startedMs, continued: this.#continued },
+      workflow: { now_ms: this.#clock.now, started_ms: this.#startedMs, continued: this.#continued, may_omit_waits: true },
       journal: this.journal.messages(),
     };
   }
@@ -186,10 +187,10 @@ export class SimulatedNode {
 
   /** Throws for a request that breaks the protocol. */
   advance(request: Advance): wire.Status {
-    const { records, turns, waits = [], until_ms, cleaning_up } = request;
+    const { records, turns, waits = [], omitted, until_ms, cleaning_up } = request;
     const status = { ...emptyStatus("running"), now_ms: this.#clock.now, cancel_reason: this.cancelReason };
     status.recorded = records.map((record) => this.#record(record));
-    const hasWaits = waits.length > 0 || until_ms !== undefined;
+    const hasWaits = waits.length > 0 || until_ms !== undefined || omitted !== undefined;
     if (turns) {
       assert(turns.inputs.length === 0 || !hasWaits, "a request has both inputs and waits");
       const inputs = turns.inputs.filter((path) => this.journal.outcomes.has(path));
@@ -223,7 +224,7 @@ export class SimulatedNode {
       return new Entry("timer", path, {}, this.#clock.now + timer_ms, new Entry("fired", path, { value: null }));
     if (signal) return new Entry("listen", path);
     if (question) return new Entry("question", path, { number: this.nextValue(), send_path: `${path}/send` });
-    return spawn ? this.#runChild(new Entry("spawn", path)) : undefined;
+    return spawn ? this.#runChild(new Entry("spawn", path, { child_id: `child ${path}` })) : undefined;
   }
 
   #outcomeOf(record: JobRecord): Entry {
@@ -265,7 +266,7 @@ export class SimulatedNode {
 
   // Waits.
 
-  #wait({ waits = [], until_ms = Infinity, suspend }: Advance, status: wire.Status): void {
+  #wait({ waits = [], omitted, until_ms = Infinity, suspend }: Advance, status: wire.Status): void {
     const { journal } = this;
     const { now } = this.#clock;
     const times: number[] = [];
@@ -278,22 +279,29 @@ export class SimulatedNode {
       } else if (start?.kind === "retry") {
         times.push(start.readyMs);
         if (start.readyMs <= now) status.resolved.push(start.message());
-      } else {
+      } else if (!wait.not_before) {
         takable.push(wait);
       }
     }
-    const first = readyFirst(journal, takable, until_ms, now);
+    const { outlook, omittedMs = Infinity } = omitted ? outlookOf(journal, waits, takable, omitted, now) : {};
+    status.outlook = outlook;
+    const first = readyFirst(journal, takable, Math.min(until_ms, omittedMs), now);
     if (first.readyMs <= now) {
       this.#offered = first.outcomes;
       status.offers = first.outcomes.map(offerOf);
-      status.timer_due = first.outcomes.length === 0;
+      status.timer_due = first.outcomes.length === 0 && until_ms < omittedMs;
     }
     const wakeMs = Math.min(first.readyMs, ...times);
-    const longestMs = takable.length > 0 || this.permits.size > 0 ? pollMs : maxRecheckMs;
+    const longestMs = omitted || takable.length > 0 || this.permits.size > 0 ? pollMs : maxRecheckMs;
     status.recheck_ms = Math.max(1, Math.min(wakeMs - now, longestMs));
     if (!suspend || wakeMs <= now + shortWaitMs) return;
+    if (outlook && omitted?.children) {
+      outlook.needs_children = true;
+      return;
+    }
     status.state = "suspended";
     this.#listens = takable.some(({ path }) => journal.startOf(path).kind === "listen");
+    if (omitted?.signals.length) this.#listens = true;
     this.#suspend(wakeMs);
   }
 

@@ -22,7 +22,7 @@ export class AttemptWatch {
   readonly awaited = new Map<string, Span>();
   /** For each call with an outcome, the calls that were still awaited when that arrived. */
   readonly losers = new Map<string, string[]>();
-  knowsOfCancellation: boolean;
+  knowsOfCancellation = false;
   readonly #trial: Trial;
   readonly #called = new Map<string, Event["kind"]>();
   readonly #givenUpAt = new Map<string, number>();
@@ -30,7 +30,6 @@ export class AttemptWatch {
 
   constructor(trial: Trial) {
     this.#trial = trial;
-    this.knowsOfCancellation = trial.node.cancelReason !== undefined;
   }
 
   observe(event: Event, halted: boolean): void {
@@ -147,8 +146,9 @@ export class Oracle {
     return this.#watches.at(-1)?.events ?? [];
   }
 
-  watchAttempt(): AttemptWatch {
-    const watch = new AttemptWatch(this.#trial);
+  /** A workflow that resumes from memory retains its watch. */
+  watchAttempt(watch = new AttemptWatch(this.#trial)): AttemptWatch {
+    watch.knowsOfCancellation = this.#trial.node.cancelReason !== undefined;
     this.#trial.counts.add("attempts");
     this.#watches.push(watch);
     return watch;

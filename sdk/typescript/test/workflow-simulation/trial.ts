@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { Clock, day } from "./clock.js";
 import { SimulatedDatabase } from "./database.js";
 import type { Start } from "./journal.js";
+import { Memories } from "./memory.js";
 import { SimulatedNode } from "./node.js";
 import { Counts, Oracle } from "./oracle.js";
 import { Random, range } from "./random.js";
@@ -22,6 +23,10 @@ export interface Scenario {
   behave(trial: Trial, effect: Effect, signal: AbortSignal): Promise<void>;
   /** Runs the job, and acts as its clients. */
   drive(trial: Trial): Promise<void>;
+  /** The number of workers, if they keep the workflow in memory. */
+  keepers?: number;
+  /** Requests omit waits, however few there are. */
+  omitsWaits?: boolean;
 }
 
 /** The engine has broken a promise. */
@@ -40,6 +45,7 @@ export class Trial {
   latestHost: SimulatedHost | undefined;
   points = 0;
   readonly #plan: Plan;
+  readonly #memories: Memories;
 
   constructor(scenario: Scenario, seed: number, plan: Plan, counts: Counts) {
     this.scenario = scenario;
@@ -47,6 +53,7 @@ export class Trial {
     this.random = new Random(~seed); // the program has come from the seed itself
     this.node = new SimulatedNode(this.clock, this.random);
     this.#plan = plan;
+    this.#memories = new Memories(seed, scenario.keepers ?? 0);
   }
 
   faultAt(point: string): Fault | undefined {
@@ -91,10 +98,13 @@ export class Trial {
   }
 
   async #runAttempt(): Promise<void> {
-    const host = new SimulatedHost(this, this.node.claim());
+    const job = this.node.claim();
+    const { kept, keep } = this.#memories.assign(job, this.node);
+    if (kept) this.counts.add(kept.host === this.latestHost ? "resumes" : "resumes after other workers");
+    const host = new SimulatedHost(this, job, kept);
     this.latestHost = host;
     this.hosts.add(host);
-    await host.run();
+    keep(await host.run());
     this.hosts.delete(host);
   }
 
@@ -137,10 +147,24 @@ export async function playWithFaults(
   for (let point = seed % stride; stride > 0 && point < points; point += stride)
     await play(scenario, seed, { [point]: "crash" }, counts);
   const random = new Random(seed);
-  for (let mix = 0; mix < mixes; mix++) {
-    const strikes = range(0, random.choice([2, 4, 8])).map(
-      () => [random.below(points + 4), random.choice(faults)] as const,
-    );
-    await play(scenario, seed, Object.fromEntries(strikes), counts);
-  }
+  for (let mix = 0; mix < mixes; mix++) await play(scenario, seed, randomPlan(random, points, faults), counts);
+}
+
+function randomPlan(random: Random, points: number, faults: Fault[]): Plan {
+  const strike = () => [random.below(points + 4), random.choice(faults)] as const;
+  return Object.fromEntries(range(0, random.choice([2, 4, 8])).map(strike));
+}
+
+/** Checks that workers which keep the workflow in memory change nothing, first without faults and then with some. */
+export async function compareWithMemory(scenario: Scenario, seed: number, counts: Counts): Promise<void> {
+  const storyOf = ({ node, oracle }: Trial) => JSON.stringify([node.state, node.journal.messages(), oracle.events]);
+  const compare = async (plan: Plan) => {
+    const replayed = await play(scenario, seed, plan);
+    const resumed = await play({ ...scenario, keepers: 1 + (seed % 3) }, seed, plan, counts);
+    if (storyOf(resumed) === storyOf(replayed)) return replayed;
+    const where = `seed ${seed}, faults ${JSON.stringify(plan)}`;
+    throw new ViolationError(`resuming differs from replaying (${where})\n${storyOf(resumed)}\n${storyOf(replayed)}`);
+  };
+  const { points } = await compare({});
+  await compare(randomPlan(new Random(seed), points, allFaults));
 }

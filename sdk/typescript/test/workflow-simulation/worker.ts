@@ -1,7 +1,10 @@
 // Runs the real engine for one attempt, against the simulated node, and lets faults strike it.
-import type { Database, WorkflowRun } from "holdfast-sdk";
+import type { Database } from "holdfast-sdk";
 import type { WorkerServices } from "../../src/jobs/attempt.js";
 import type * as wire from "../../src/values/wire.js";
+import type { Call } from "../../src/workflow/calls.js";
+import type { Replay } from "../../src/workflow/replay.js";
+import type { Runner } from "../../src/workflow/run.js";
 import { driverFor } from "./database.js";
 import { Attempt, Host, installGuards, lost, Observation, runAttempt, stringify, Trust } from "./engine.js";
 import type { Advance, Finish } from "./node.js";
@@ -20,10 +23,11 @@ export class SimulatedHost extends Host {
   /** As with a real clock, the worker notices an expiry only when it looks. */
   readonly #trust: InstanceType<typeof Trust>;
   readonly #db: Database<unknown>;
+  readonly #attempt: InstanceType<typeof Attempt>;
   #draining = false;
-  #runs = 0;
 
-  constructor(trial: Trial, job: wire.Attempt) {
+  constructor(trial: Trial, job: wire.Attempt, kept?: Replay) {
+    const previous = kept?.host as SimulatedHost | undefined;
     const trust = new Trust();
     trust.extend(0, Number.MAX_SAFE_INTEGER); // only a fault ends it
     const services = {
@@ -39,19 +43,26 @@ export class SimulatedHost extends Host {
       observeStep: unobserved,
       observeChild: unobserved,
     };
-    super(job, trust, services as unknown as WorkerServices, {
-      handler: (run) => this.#handle(run),
-      version: 1,
-    });
+    const registration = { handler: (run: Runner) => this.#handle(run), version: 1 };
+    super(job, trust, services as unknown as WorkerServices, registration, previous);
     this.trial = trial;
-    this.watch = trial.oracle.watchAttempt();
+    this.watch = trial.oracle.watchAttempt(previous?.watch);
+    this.keeps = Boolean(trial.scenario.keepers);
+    if (trial.scenario.omitsWaits) this.fewWaits = 0;
     this.#trust = trust;
     this.#db = driverFor(this);
+    this.#attempt = new Attempt(this, kept);
   }
 
-  async run(): Promise<void> {
+  async run(): Promise<Replay> {
     installGuards();
-    await runAttempt(this, new Attempt(this));
+    await runAttempt(this, this.#attempt);
+    return this.#attempt.replay;
+  }
+
+  /** A workflow in memory passes the driver of an earlier attempt, which no fault would strike. */
+  override sqlStep(_: unknown, call: Call) {
+    return super.sqlStep(this.#db, call);
   }
 
   override now(): number {
@@ -75,11 +86,13 @@ export class SimulatedHost extends Host {
 
   // The world of the workflow.
 
-  #handle(run: WorkflowRun): Promise<unknown> {
-    const isRehearsal = ++this.#runs > 1;
-    const observe = isRehearsal ? ignore : (event: Event) => this.watch.observe(event, this.halted);
+  #handle(run: Runner): Promise<unknown> {
+    const isRehearsal = run !== this.#attempt.replay.run;
+    const current = () => run.internals.host as SimulatedHost;
+    const act = (effect: Effect, signal: AbortSignal) => current().#act(effect, signal);
+    const observe = isRehearsal ? ignore : (event: Event) => this.watch.observe(event, current().halted);
     const observeWait = isRehearsal ? ignore : (path: string, span: Span) => this.watch.awaited.set(path, span);
-    return this.trial.scenario.workflow(new Calls(run, { db: this.#db, observe, observeWait, act: this.#act }));
+    return this.trial.scenario.workflow(new Calls(run, { db: this.#db, observe, observeWait, act }));
   }
 
   readonly #act = (effect: Effect, signal: AbortSignal): Promise<number> => {
