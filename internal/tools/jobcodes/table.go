@@ -202,6 +202,10 @@ var groups = []group{{
 		cause:  "the code of a workflow has run for seconds without waiting for a call",
 		remedy: "In Python and Go, the worker's log has the stack. Move blocking calls and long computations into a step",
 	}, {
+		name:   "workflow_replays",
+		cause:  "one worker has replayed over 10,000 calls of a workflow",
+		remedy: "[Keep the workflow in memory](../guides/workflows.md#long-workflows), or continue as new",
+	}, {
 		name: "stale_key", only: "Go, Python",
 		cause:  "the idempotency key of a step was read after the step had finished",
 		remedy: "Read the key in the step's function, and pass it on",

@@ -10,7 +10,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import cli, eventually, needs_311
+from support import await_suspension, cli, eventually, needs_311, running
 
 from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Snooze, Submission
 from holdfast_sdk.opentelemetry import Tracing
@@ -210,3 +210,35 @@ def test_a_workflow_exports_each_span_once(app, kind, start, spans, ending):
     assert len(finished) == 11
     starts = {span.name: span.start_time for span in finished}
     assert starts["order"] < starts["step b"]
+
+
+@needs_311
+def test_the_spans_of_a_resumed_workflow_belong_to_the_current_attempt(app, kind, spans):
+    starts = []
+
+    @app.workflow(kind, keep_in_memory=True)
+    async def job(run, _: None) -> None:
+        starts.append(run.attempt)
+        await run.step("long journal", lambda: "x" * 5000)
+        await run.wait_for("first", bool)
+        with spans.span("open"):
+            await run.wait_for("second", bool)
+            await run.step("inside", int)
+        with spans.span("own"):
+            pass
+        await run.step("after", int)
+        run.spawn("child", f"{kind}-child", None)
+
+    with running(app):
+        submitted = app.sync.submit(job, None)
+        for name in "first", "second":
+            await_suspension(app, submitted)
+            app.sync.signal(submitted, name, True)
+        app.sync.result(submitted, timeout=20)
+    assert starts == [1, 2]
+    by_name = {span.name: span for span in spans.get_finished_spans()}
+    last_run = by_name[f"run {kind}"]
+    assert last_run.attributes["holdfast.attempt"] == 3
+    for name in "own", "step after", f"submit {kind}-child":
+        assert by_name[name].parent == last_run.context
+    assert by_name["step inside"].parent == by_name["open"].context

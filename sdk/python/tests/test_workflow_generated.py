@@ -11,7 +11,12 @@ from pathlib import Path
 
 import pytest
 from workflow_simulation import corpus
-from workflow_simulation.generated import rerun_scenario_of, scenario_of
+from workflow_simulation.generated import (
+    compare_with_replays,
+    play_omitting_waits,
+    rerun_scenario_of,
+    scenario_of,
+)
 from workflow_simulation.mutants import MUTANTS
 from workflow_simulation.trial import ViolationError, play_with_faults
 
@@ -26,6 +31,17 @@ def test_a_rerun_keeps_unnamed_outcomes_and_the_winners_of_races():
     for seed in range(20, 40):
         counts += play_with_faults(rerun_scenario_of(seed), seed, stride=0, mixes=2)
     assert counts["races after a rerun"]
+
+
+def test_a_workflow_that_is_kept_in_memory_writes_the_same_journal():
+    counts = sum(map(compare_with_replays, range(40)), Counter())
+    assert counts["resumes after another worker"]
+    assert counts["resumes after a repair"]
+
+
+def test_no_wait_is_omitted_that_is_ready_first():
+    counts = sum(map(play_omitting_waits, range(40, 80)), Counter())
+    assert counts["requests that omit waits"]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)

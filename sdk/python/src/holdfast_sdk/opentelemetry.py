@@ -16,6 +16,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 from ._jobs.middleware import Operation
 from ._worker.spans import current_workflow, next_id, original_time
 from ._workflow.loop import outside
+from ._workflow.workflow import position
 
 __all__ = ["Tracing"]
 
@@ -84,10 +85,15 @@ def _adapt_spans() -> None:
     It patches the class, because a span processor can neither choose an ID nor stop an export.
     """
     try:
-        from opentelemetry.sdk.trace import Span
+        from opentelemetry.sdk.trace import Span, Tracer
     except ImportError:  # the API alone records nothing
         return
-    start, end = Span.start, Span.end
+    start, end, start_span = Span.start, Span.end, Tracer.start_span
+
+    def start_in_attempt(
+        tracer: Any, name: str, context: Context | None = None, *args: Any, **options: Any
+    ) -> trace.Span:
+        return start_span(tracer, name, _in_attempt(context), *args, **options)
 
     def start_stable(span: Any, start_time: int | None = None, *args: Any, **options: Any) -> None:
         if workflow := current_workflow():
@@ -109,6 +115,20 @@ def _adapt_spans() -> None:
                 end(span, *args, **options)
 
     Span.start, Span.end = start_stable, end_once  # type: ignore[method-assign, assignment]
+    Tracer.start_span = start_in_attempt  # type: ignore[method-assign, assignment]
+
+
+def _in_attempt(context: Context | None) -> Context | None:
+    """A workflow that was kept in memory still has the span of the attempt that started it."""
+    where = position.get()
+    if where is None or where.workflow.resumed_context is None:
+        return context
+    # Steps in several threads cannot enter the same context.
+    first = where.workflow.first_context.copy().run(trace.get_current_span)
+    if trace.get_current_span(context) is not first:
+        return context
+    current = where.workflow.resumed_context.copy().run(trace.get_current_span)
+    return trace.set_span_in_context(current, context)
 
 
 def _inject(labels: dict[str, str]) -> None:

@@ -171,6 +171,7 @@ class Cluster:
         `options` are those of `Worker`. By default, handlers are interrupted when the block ends.
         They see the caller's context variables, such as an enclosing `agent.override`.
         Each workflow is replayed once more before it completes, and fails if that differs.
+        The worker ignores `keep_in_memory`, so that every suspension tests a replay.
         """
         worker = Worker(app, **{"drain_timeout": 0, **options})
         worker._verifies = True

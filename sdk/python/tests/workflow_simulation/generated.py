@@ -8,16 +8,20 @@ import asyncio
 import contextlib
 import functools
 import gc
+import random
 import sys
 import time
 from collections import Counter
+from unittest import mock
 
 from holdfast_sdk import PermanentError
 
+from .caches import Caches
+from .clock import DAY
 from .journal import FROM_END, Rerun
 from .node import RejectedError
 from .programs import Program, Statement, generate, interpret
-from .trial import ViolationError, play_with_faults
+from .trial import FAULTS, ViolationError, play, play_with_faults
 
 # By the life of the job.
 _FAILURE_RATES = {1: 0.6, 2: 0.5, 3: 0.1}
@@ -43,6 +47,48 @@ def rerun_scenario_of(seed):
         parts.insert(0, _LEADING)
     body = Statement("sequence", 1000, 0, tolerant=False, parts=parts)
     return functools.partial(run_program, Program(body, shares=False), reruns=True)
+
+
+def waiting_scenario_of(seed):
+    """The program is suspended several times, and so can be resumed from memory."""
+    naps = [Statement("timer", 1010 + n, 0.3, tolerant=False, parts=[]) for n in range(9)]
+    before = Statement("sequence", 1004, 0, tolerant=False, parts=naps[:3])
+    beside = Statement("sequence", 1005, 0, tolerant=False, parts=naps[3:])
+    program = program_of(seed)
+    both = Statement("collect", 1006, 0, tolerant=False, parts=[program.body, beside])
+    body = Statement("sequence", 1000, 0, tolerant=False, parts=[before, both])
+    return functools.partial(run_program, program._replace(body=body), reruns=not program.shares)
+
+
+def play_in_memory(seed, faults):
+    async def scenario(trial):
+        trial.caches = Caches(trial.node, seed)
+        await waiting_scenario_of(seed)(trial)
+        trial.caches.clear()
+
+    # A repair comes a week after the job's end, and should find workflows in memory.
+    with mock.patch("holdfast_sdk._leasing.journal_cache._KEEP_SECONDS", 30 * DAY):
+        return play(scenario, seed, faults)
+
+
+def _some_faults(seed):
+    rng = random.Random(seed)
+    return {rng.randrange(80): rng.choice(FAULTS) for _ in range(rng.choice([0, 2, 6]))}
+
+
+def compare_with_replays(seed):
+    """Checks that keeping the workflow in memory changes nothing, and returns counts."""
+    replayed = play(waiting_scenario_of(seed), seed, _some_faults(seed))
+    kept = play_in_memory(seed, _some_faults(seed))
+    assert kept.node.journal.messages() == replayed.node.journal.messages(), f"seed {seed}"
+    assert kept.host.watch.events == replayed.host.watch.events, f"seed {seed}"
+    assert kept.node.state == replayed.node.state, f"seed {seed}"
+    return kept.oracle.counts
+
+
+def play_omitting_waits(seed):
+    with mock.patch("holdfast_sdk._workflow.waits._MAX_REPEATED", 0):
+        return play_in_memory(seed, _some_faults(seed)).oracle.counts
 
 
 async def run_program(program, trial, reruns=False):
@@ -124,11 +170,15 @@ def main():
     parser.add_argument("--stride", type=int, default=1, help="crash at only every Nth point")
     parser.add_argument("--mixes", type=int, default=3, help="how often to mix all faults")
     parser.add_argument("--rerun", action="store_true", help="repair mostly with --rerun")
+    parser.add_argument("--keep", action="store_true", help="keep workflows in memory, omit waits")
     args = parser.parse_args()
     gc.freeze()
     counts = Counter(violations=0)
     for seed in range(args.first_seed, args.first_seed + args.count):
         try:
+            if args.keep:
+                counts.update(compare_with_replays(seed) + play_omitting_waits(seed))
+                continue
             scenario = rerun_scenario_of(seed) if args.rerun else scenario_of(seed)
             counts.update(play_with_faults(scenario, seed, stride=args.stride, mixes=args.mixes))
         except ViolationError as error:

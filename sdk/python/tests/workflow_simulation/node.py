@@ -8,6 +8,7 @@ import itertools
 import math
 from dataclasses import dataclass
 
+from . import outlook
 from .journal import FROM_END, Continuation, Entry, Journal, Rerun
 from .waits import offer_of, ready_first
 
@@ -130,7 +131,7 @@ class Node:
             "strict": True,
             "epoch": self.epoch,
             "cancel_reason": self.cancel_reason,
-            "workflow": times | {"continued": self._continued},
+            "workflow": times | {"continued": self._continued, "may_omit_waits": True},
             "journal": self.journal.messages(),
         }
 
@@ -167,7 +168,7 @@ class Node:
         status = {"state": "running", "now_ms": self.now_ms, "recheck_ms": _POLL_MS}
         status |= {"offers": [], "resolved": [], "granted": []}
         status["recorded"] = [self._record(record) for record in request["records"]]
-        has_waits = request.get("waits") or request.get("until_ms")
+        has_waits = request.get("waits") or request.get("until_ms") or "omitted" in request
         if turns := request.get("turns"):
             assert not (turns["inputs"] and has_waits), "a request has both inputs and waits"
             inputs = [path for path in turns["inputs"] if path in self.journal.outcomes]
@@ -204,7 +205,7 @@ class Node:
                 fields = {"number": next(self.values), "send_path": f"{path}/send"}
                 entry = Entry("question", path, fields)
             case {"spawn": _}:
-                entry = Entry("spawn", path, {})
+                entry = Entry("spawn", path, {"child_id": f"job/{path}"})
                 self._run_child(entry)
             case _:
                 return None
@@ -271,17 +272,31 @@ class Node:
                     status["resolved"].append(start.message())
             else:
                 takable.append(wait)
-        first = ready_first(journal, takable, request["until_ms"], now_ms)
-        if first.ready_ms <= now_ms:
+        omitted = request.get("omitted", {})
+        if omitted:
+            status["outlook"], first = outlook.respond(journal, request, takable, now_ms)
+            complete = [*takable, *request["indexed"]]
+            complete = [wait for wait in complete if "not_before" not in wait]
+            earliest_ms = ready_first(journal, complete, request["until_ms"], now_ms).ready_ms
+            # Only the end of a child that is still running may be unknown.
+            is_unknown = omitted["children"] and earliest_ms > now_ms
+            assert is_unknown or first.ready_ms <= earliest_ms, "the first wait was omitted"
+        else:
+            first = ready_first(journal, takable, request["until_ms"], now_ms)
+        if first.ready_ms <= now_ms and first.outcomes is not None:
             self._offered = {outcome.path: outcome for outcome in first.outcomes}
             status["offers"] = [offer_of(outcome) for outcome in first.outcomes]
             status["timer_due"] = not first.outcomes
         wake_ms = min([first.ready_ms, *times])
-        longest_ms = _POLL_MS if takable or self.permits else _MAX_RECHECK_MS
+        longest_ms = _POLL_MS if takable or omitted or self.permits else _MAX_RECHECK_MS
         status["recheck_ms"] = max(1, min(wake_ms - now_ms, longest_ms))
         if request["suspend"] and wake_ms > now_ms + _SHORT_WAIT_MS:
+            if omitted.get("children"):
+                status["outlook"]["needs_children"] = True
+                return
             status["state"] = "suspended"
             self._listens = any(journal.starts[wait["path"]].kind == "listen" for wait in takable)
+            self._listens |= bool(omitted.get("signals"))
             self._suspend(wake_ms)
 
     def _acquire(self, path, request, status):

@@ -48,6 +48,12 @@ class AttemptWatch:
         elif event.what == "gave up":
             self._given_up[event.path] = self._now()
 
+    def resume(self, earlier):
+        """A workflow that was kept in memory does not see its earlier events again."""
+        self.winners = earlier.winners.copy()
+        for event in earlier.events:
+            self.observe(event)
+
     def step_starts(self, path):
         """For a SQL step, this precedes the wait for its row."""
         expect = self._expect

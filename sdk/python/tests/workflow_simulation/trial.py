@@ -36,6 +36,8 @@ class Trial:
         """The async function that steps run, with the arguments of `World.act`."""
         self.points = 0
         self.host = None
+        self.caches = None
+        """If it is set, the workers keep the workflow in memory."""
         self._faults = faults
         self._report = report
         self._attempts = []

@@ -26,10 +26,14 @@ class _Lease(Lease):
 
 
 class _World:
-    def __init__(self, host, trial, observed):
-        self._host = host
+    def __init__(self, run, trial, observed):
+        self._run = run
         self._trial = trial
         self._observed = observed
+
+    @property
+    def _host(self):
+        return self._run._host
 
     def observe(self, event):
         if self._observed and not self._host.is_over:
@@ -59,7 +63,9 @@ class SimulatedHost(Host):
 
     def __init__(self, trial, job):
         super().__init__(_Lease(job, math.inf, 0), Kind(Handler(_DEFINITION, self._workflow, 1)))
-        self.inherit(job)
+        self._cache = trial.caches and trial.caches.assign(job)
+        if not self._cache:
+            self.inherit(job)
         self.watch = trial.oracle.watch_attempt()
         self.crashed = False
         self._trial = trial
@@ -70,14 +76,31 @@ class SimulatedHost(Host):
 
     async def _workflow(self, run, _):
         self._runs += 1  # the later ones are rehearsals
-        return await self._trial.workflow(run, _World(self, self._trial, self._runs == 1))
+        return await self._trial.workflow(run, _World(run, self._trial, self._runs == 1))
 
     @property
     def is_over(self):
         return self.verdict is not None or self.lease.lost
 
+    async def _read_journal(self):
+        """Returns the workflow that the attempt resumes, if any."""
+        job, counts = self.lease.job, self._trial.oracle.counts
+        if kept := self._cache.take_workflow(job):
+            counts["resumes"] += 1
+            counts["resumes after another worker"] += kept._host._token < self._token - 1
+            counts["resumes after a repair"] += self._node.life > 1
+            self.watch.resume(kept._host.watch)
+            self._runs = 1
+            kept.move_to(self)
+        await self._cache.read(job, self.inherit, only_new=kept is not None)
+        return kept
+
     async def run(self):
-        outcome = await Attempt(self, None).run()
+        kept = self._cache and await self._read_journal()
+        self._attempt = Attempt(self, None, self._cache, kept)
+        outcome = await self._attempt.run()
+        fault = kept and kept.replay.workflow.fault
+        self._trial.oracle.expect(not fault, "a resumed workflow has diverged", fault)
         if (
             not self.lease.released
             and self.lease.trusted()
@@ -134,6 +157,9 @@ class SimulatedHost(Host):
         writes = request["records"] or "turns" in request or request.get("suspend") or has_permits
         if not await self._reaches_node(writes):
             return {"state": "lost"}
+        if "omitted" in request:
+            self._trial.oracle.counts["requests that omit waits"] += 1
+            request = request | {"indexed": list(self._indexed_waits())}
         permits = self._node.permits
         status = self._node.advance(request)
         if status["state"] == "suspended":
@@ -144,6 +170,13 @@ class SimulatedHost(Host):
             raise Halted
         self.watch.knows_of_cancellation |= "cancel_reason" in status
         return status
+
+    def _indexed_waits(self):
+        """Yields all that a request may omit, so that the node can check its choice."""
+        for call in self._attempt.workflow.waiting.values():
+            for waiter in call.waiters:
+                group = waiter if waiter.remaining > 1 else (waiter, call)
+                yield {"path": call.path, "group": group, "settle": waiter.settle}
 
     def is_draining(self):
         return self._draining

@@ -16,6 +16,7 @@ class Handler(NamedTuple):
     function: Callable[..., Any]
     version: int | None
     checkable: bool = False
+    keep_in_memory: bool = False
 
 
 @dataclass

@@ -104,7 +104,13 @@ class Holdfast(Client):
         return self._decorator("job", kind, version, checkable, defaults)
 
     def workflow(
-        self, kind: str, *, version: int = 1, checkable: bool = True, **defaults: Unpack[JobOptions]
+        self,
+        kind: str,
+        *,
+        version: int = 1,
+        checkable: bool = True,
+        keep_in_memory: bool = False,
+        **defaults: Unpack[JobOptions],
     ) -> Callable[[Callable[[Run, In], Awaitable[Out]]], JobDefinition[In, Out]]:
         """Like `job`, for an async function that is deterministic between its steps.
 
@@ -114,12 +120,18 @@ class Holdfast(Client):
 
         A kind can have both a workflow and a handler. New jobs then start as workflows, and each
         job stays with the one that started it. It needs Python 3.11 and storage format 5.
+
+        `keep_in_memory` keeps a suspended workflow in its worker for up to a minute, so that the
+        next attempt there resumes it instead of replaying it. Use it for large maps and long loops.
+        Such a workflow must not hold a lock, a fencing token or a resource of middleware across a
+        wait.
         """
         if sys.version_info < (3, 11):
             raise RuntimeError("workflows need Python 3.11 or later: upgrade, or use @app.job")
         if defaults.get("once"):
             raise ValueError("a workflow cannot run at most once: pass once=True to its steps")
-        return self._decorator("workflow", kind, version or 0, checkable, defaults)
+        keep_in_memory = valid_flag("keep_in_memory", keep_in_memory)
+        return self._decorator("workflow", kind, version or 0, checkable, defaults, keep_in_memory)
 
     def failure_handler(
         self, kind: str, *, version: int | None = None, checkable: bool = False
@@ -134,7 +146,13 @@ class Holdfast(Client):
         return cast(Callable[..., FailureHandler], register)
 
     def _decorator(
-        self, sort: str, kind: str, version: int | None, checkable: bool, defaults: JobOptions
+        self,
+        sort: str,
+        kind: str,
+        version: int | None,
+        checkable: bool,
+        defaults: JobOptions,
+        keep_in_memory: bool = False,
     ) -> Callable[..., JobDefinition[Any, Any]]:
         handlers = self._workflows if sort == "workflow" else self._handlers
         if not isinstance(kind, str):
@@ -164,7 +182,7 @@ class Holdfast(Client):
             adapter_for(definition.input_type)
             writer_for(definition.result_type)
             object.__setattr__(definition, "_strict", version is not None)  # it is frozen
-            handlers[kind] = Handler(definition, handler, version, checkable)
+            handlers[kind] = Handler(definition, handler, version, checkable, keep_in_memory)
             return definition
 
         return register

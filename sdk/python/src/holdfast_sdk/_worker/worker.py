@@ -37,6 +37,7 @@ from .._runtime import io, signals, thread_pool
 from .._runtime.io import log
 from .._transport.transport import TRANSIENT
 from .._values.codec import Duration, Message, decode, seconds
+from .._workflow.kept import Kept
 from .._workflow.worker_host import WorkerHost, watch_turns
 from . import deploy_check, event_loop, failure_handlers, outcomes
 from .app import Holdfast, wraps_async
@@ -46,6 +47,7 @@ _SCHEDULE_SECONDS = 10
 _STOP_SECONDS = 10.0
 _RELEASE_SECONDS = 2
 _UNBLOCK_SECONDS = 1
+_SUSPENSION_SECONDS = 1
 _MAX_NAMED_STEPS = 5
 
 _AnyAttempt = Attempt | WorkerHost
@@ -187,7 +189,7 @@ class Worker:
         if self._transport.checking:
             await deploy_check.begin(self._transport, self._app)
         self._leases = Leases(self._transport, worker, versions, self._ttl)
-        self._journals = JournalCache(self._transport, self._ttl)
+        self._journals = JournalCache[Kept](self._transport, self._ttl)
         self._extensions = Extensions(self._concurrency)
         self._leftovers = Leftovers(self._transport, self._extensions)
         self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
@@ -229,6 +231,7 @@ class Worker:
                 late = asyncio.gather(*self._attempts, return_exceptions=True)
                 late.add_done_callback(lambda _: sender.cancel())
                 late.add_done_callback(lambda _: thread_pool.end_idle())
+                self._journals.clear()
                 await self._leftovers.close()
                 thread_pool.end_idle()
         for service in services:
@@ -302,12 +305,14 @@ class Worker:
             self._sender,
             self._slots,
             self._receipts,
+            self._journals,
             self._is_stopping,
         )
         host.middleware = self._app._middleware
         host.recording = self._recording
         host.reuse_threads = self._reuse_threads
         host.verifies = self._verifies
+        host.keeps = host.kind.handler.keep_in_memory and not host.verifies and not host.checking
         return host
 
     async def _await_news(self) -> None:
@@ -376,6 +381,9 @@ class Worker:
                 raise
             except BaseException as error:  # a validator may raise anything
                 outcome = RELEASE if pass_to_host(attempt, error) else outcomes.crash(lease, error)
+            finally:
+                if isinstance(attempt, WorkerHost) and attempt.resumed:
+                    attempt.resumed.close()
             attempt.transfers.close()
             if self._prefetches:
                 self._make_way(attempt, outcome)
@@ -403,22 +411,35 @@ class Worker:
             holder.hold_result(outcome)
             self._news.set()
 
+    async def _await_suspension(self, job_id: str) -> None:
+        """A claim can overtake the response to a suspension, which a dead node never sends."""
+        for task, other in list(self._attempts.items()):
+            lease = other.lease
+            if lease.job_id == job_id and lease.releasing and not lease.released:
+                await asyncio.wait([task], timeout=_SUSPENSION_SECONDS)
+
     async def _handle(self, attempt: _AnyAttempt) -> Message:
         lease = attempt.lease
         await self._slots.wait(attempt)  # a lender may have returned during the poll
         if isinstance(attempt, Attempt):
             await self._leftovers.await_handler(lease.job_id, attempt.replay_timeout)
+        elif attempt.keeps and "journal_id" in lease.job:
+            await self._await_suspension(lease.job_id)
         if self._stopping or not lease.trusted():
             return RELEASE
+        kept = None
+        if isinstance(attempt, WorkerHost) and (kept := self._journals.take_workflow(lease.job)):
+            attempt.resumed = kept
+            kept.move_to(attempt)
         try:
-            await self._journals.read(lease.job, attempt.inherit)
+            await self._journals.read(lease.job, attempt.inherit, only_new=kept is not None)
         except ProxyError as error:
             return outcomes.refused(lease, error)
         except ClusterError as error:
             log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
             return RELEASE
-        input = lease.job["input"]
-        if stored := lease.job.get("large_input"):
+        input = kept.input if kept else lease.job["input"]
+        if not kept and (stored := lease.job.get("large_input")):
             input = await attempt.transfers.download(stored, "the input")
             if input is None:
                 return attempt.verdict or RELEASE

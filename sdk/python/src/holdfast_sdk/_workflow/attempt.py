@@ -8,10 +8,13 @@ from contextlib import suppress
 from typing import Any
 
 from .. import codes
+from .._leasing.journal_cache import JournalCache
+from .._runtime.io import log
 from .._values.codec import Message
 from . import ending, guards, lines, values
 from .execution import Execution
 from .host import RELEASE, Halted, Host
+from .kept import Kept
 from .loop import MAX_ROUNDS
 from .replay import Replay
 from .run import WorkflowRun
@@ -22,18 +25,34 @@ from .writes import MAX_INPUTS, Writes, fitting
 
 # A shorter wait stays in the worker, which changes no result.
 _SHORT_WAIT_SECONDS = 0.2
+_OUTDATED = "the workflow in memory differs from its journal, so the next attempt replays it"
+_TOO_LARGE = (
+    "the workflow is too large to keep in memory, so each attempt replays it:"
+    " split it into children, or continue as new"
+)
 
 
 class Attempt:
-    def __init__(self, host: Host, input: Any) -> None:
-        """The host has the whole journal. `input` is JSON data, or a Large."""
+    def __init__(
+        self,
+        host: Host,
+        input: Any,
+        cache: JournalCache[Kept] | None = None,
+        resumed: Kept | None = None,
+    ) -> None:
+        """The host has the whole journal. `input` is JSON data, or a Large.
+
+        If there is a `cache`, it gets the workflow after a suspension.
+        """
         marks = host.lease.job["workflow"]
         first = host.writes[0] if host.writes else marks
         self._started_ms: int = first.get("started_ms") or marks["now_ms"]
         self._continued: bool = marks["continued"]
         self._host = host
         self._input = input
-        self._replay = self._new_replay(host.lease.job["strict"])
+        self._cache = cache
+        self._resumed = resumed
+        self._replay = resumed.replay if resumed else self._new_replay(host.lease.job["strict"])
         self.workflow = self._replay.workflow
         self._steps = Steps(host, self.workflow)
         self._writes = Writes(host, self._replay, self._steps, self._started_ms)
@@ -51,21 +70,50 @@ class Attempt:
         host, workflow = self._host, self.workflow
         try:
             with suppress(Halted, Aborted):
-                await self._run_replay(self._replay, live=not host.checking)
+                if self._resumed:
+                    await self._resumed.catch_up(host)
+                else:
+                    await self._run_replay(self._replay, live=not host.checking)
                 if not host.checking:
                     await self._run_live()
                 self._check()
                 end = ending.Ending(host, self._replay, self._writes, self._rehearse)
                 host.conclude(await end.outcome())
             if workflow.fault:
-                host.fail(workflow.fault["code"], workflow.fault["message"])
+                self._fail(workflow.fault["code"], workflow.fault["message"])
             host.conclude(RELEASE)
         finally:
-            workflow.close()
+            is_kept = self._keep()
+            if not is_kept:
+                workflow.close()
             self._steps.interrupt_all()
+        if is_kept:  # winding down would leave it the releases of this attempt's permits
+            return RELEASE
         with suppress(Halted):
             await self._writes.leave(await self._steps.wind_down())
         return host.verdict if host.verdict and host.lease.trusted() else RELEASE
+
+    def _fail(self, code: str, message: str) -> None:
+        """A resumed workflow may differ only by a setting that a replay would read again."""
+        if self._resumed and code in (codes.REPLAY_DIVERGED, codes.STEP_CHANGED):
+            log.warning("job %s: %s: %s", self._host.lease.job_id, _OUTDATED, message)
+        else:
+            self._host.fail(code, message)
+
+    def _keep(self) -> bool:
+        """Returns whether the cache has taken the workflow."""
+        host, job_id = self._host, self._host.lease.job_id
+        if not self._cache or host.ending.get("state") != "suspended":
+            return False
+        if host.functions or self.workflow.fault or host.is_draining():
+            return False
+        kept = self._resumed or Kept(host, self._replay, self._input)
+        kept.pause(host)
+        if self._cache.has_room(job_id, kept):
+            return self._cache.keep(host.lease.message, kept)
+        if host.kind.is_news(job_id, codes.WORKFLOW_REPLAYS, _TOO_LARGE):
+            log.warning("job %s: %s", job_id, _TOO_LARGE)
+        return False
 
     def _on_change(self) -> None:
         """Stops the steps even while a request is in flight. Any thread may call it."""
@@ -117,7 +165,7 @@ class Attempt:
         workflow, steps = self.workflow, self._steps
         self._check()
         if self._host.lease.job["attempt"] > 1 or self._host.writes or self._continued:
-            steps.inherited = {*workflow.open.values(), *workflow.given_up}
+            steps.inherited = {*workflow.idle.values(), *workflow.given_up}
             await self._recover_commits()
         # They take turns, so that neither fast steps nor frequent signals starve the others.
         order = [self._begin_round, self._ask, self._proceed, self._rest]
@@ -139,7 +187,7 @@ class Attempt:
 
     async def _recover_commits(self) -> None:
         """Precedes any other input, which might give up a SQL step that has committed."""
-        for call in list(self.workflow.open.values()):
+        for call in list(self.workflow.idle.values()):
             run = None if call.given_up or self.workflow.done else self._steps.next_run(call)
             if run and (record := await run.recover()):
                 await self._store([record])
@@ -189,9 +237,8 @@ class Attempt:
 
     async def _store_pending(self) -> None:
         """Lists the oldest outcome that is stored and awaited, but is no input yet."""
-        workflow = self.workflow
-        stored = ((call, workflow.stored_outcome(call) or {}) for call in workflow.pending.values())
-        call, outcome = min(stored, key=lambda pair: pair[1]["sequence"])
+        call = self.workflow.oldest_pending()
+        outcome = self.workflow.stored_outcome(call) or {}
         # A mismatch must not be stored, or no rollback of the deploy could replay the job.
         self._replay.compare_arguments(call, kept=True)
         self._replay.compare_outcome(call, outcome)
@@ -222,14 +269,16 @@ class Attempt:
         if self.workflow.ended_at is not None and not agenda.busy:
             self._warn_of_lingering_tasks()
         self._writes.collect()
-        if not agenda.waits and 0 < agenda.until_ms <= self._writes.now_ms:
+        if not agenda.has_waits and 0 < agenda.until_ms <= self._writes.now_ms:
             await self._fire(agenda.timer)
         elif question := self._question_for(agenda):
             self._asked = question
-            waits = [wait | self._rejections.get(wait["path"], {}) for wait in agenda.waits]
-            status = await self._writes.write(question=question | {"waits": waits})
+            listing = agenda.lanes.listing(self._writes.now_ms) if agenda.lanes else {}
+            waits = [*listing.get("waits", ()), *agenda.waits]
+            listing["waits"] = [wait | self._rejections.get(wait["path"], {}) for wait in waits]
+            status = await self._writes.write(question=question | listing)
             self._ask_at = self._host.loop.time() + (status["recheck_ms"] or 1000) / 1000
-            await self._apply(status, agenda.timer)
+            await self._apply(status, agenda)
         elif self._writes.due:
             await self._store([])
 
@@ -255,14 +304,15 @@ class Attempt:
         host, now = self._host, self._host.loop.time()
         if not agenda.busy and agenda.hands_back:
             raise Halted
-        if not agenda.busy and not agenda.waits and not agenda.timer:
+        if not agenda.busy and not agenda.has_waits and not agenda.timer:
             self._report_deadlock()
         timer_in = self._timer_at() - now
         suspend = not agenda.busy and timer_in > _SHORT_WAIT_SECONDS
         question = {"waits": agenda.waits, "until_ms": agenda.until_ms, "suspend": suspend}
-        if timer_in <= 0:
+        if timer_in <= 0 or (agenda.lanes and agenda.lanes.changed):
             return question
-        if not (agenda.waits or suspend or (agenda.timer and host.lease.job.get("time_skipping"))):
+        may_skip_time = agenda.timer and host.lease.job.get("time_skipping")
+        if not (agenda.has_waits or suspend or may_skip_time):
             self._asked, self._ask_at = {}, math.inf
             return None
         return question if question != self._asked or now >= self._ask_at else None
@@ -277,13 +327,17 @@ class Attempt:
             problem += f". A task that was never awaited has raised {errors[0]!r}"
         self.workflow.abort(codes.NOT_DETERMINISTIC, problem)
 
-    async def _apply(self, status: Message, timer: str) -> None:
+    async def _apply(self, status: Message, agenda: Agenda) -> None:
         workflow, offers = self.workflow, status["offers"]
         self._note_resolved(status)
         verdicts = {
             each["path"]: rejection_of(workflow.calls[each["path"]], each) for each in offers
         }
         self._rejections = {path: verdict for path, verdict in verdicts.items() if verdict}
+        if agenda.lanes:
+            agenda.lanes.note(status, rejected=bool(self._rejections))
+            if agenda.lanes.changed:
+                self._host.news.set()
         if any(map(status.get, ("offers", "resolved", "granted", "stale", "timer_due"))):
             self._asked = {}
             self._host.news.set()
@@ -292,7 +346,7 @@ class Attempt:
         if any(entry["done"] for entry in status["resolved"]):
             return  # a denial is stored already, and a rerun delivers outcomes in that order
         if status.get("timer_due"):
-            await self._fire(timer)
+            await self._fire(agenda.timer)
         elif offers and not self._rejections:
             # The signals of a group go alone, since a child's turn may end the wait for them.
             offers = [offer for offer in offers if offer.get("valueless")] or offers
@@ -304,7 +358,7 @@ class Attempt:
             self._host.journal.merge(entry)
             call = workflow.open.get(entry["path"])
             if call and entry["done"]:  # its permit has been denied
-                workflow.pending[call.path] = call
+                workflow.check_pending(call)
                 steps.forget(call)
             elif run := steps.run_at(entry["path"]):
                 run.in_backoff = False
@@ -328,8 +382,8 @@ class Attempt:
                 return
             for run in startable:
                 self._steps.start(run)
-        for run in self._steps.running:
-            if run.commit and not run.commit.done():
+        for run in self._steps.flagged:
+            if run in self._steps.running and run.commit and not run.commit.done():
                 run.commit.set_result(None)
                 self._committing = run
                 return

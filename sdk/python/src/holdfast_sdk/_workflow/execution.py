@@ -58,7 +58,14 @@ class Execution:
 
     writer = Lazy(lambda _: Writer())
 
-    def __init__(self, host: Host, workflow: Workflow, call: Call, meter: Meter) -> None:
+    def __init__(
+        self,
+        host: Host,
+        workflow: Workflow,
+        call: Call,
+        meter: Meter,
+        flagged: dict["Execution", None],
+    ) -> None:
         assert call.body
         self.call = call
         self.meter = meter
@@ -78,6 +85,7 @@ class Execution:
         """A SQL step waits for this before it commits."""
         self._host = host
         self._workflow = workflow
+        self._flagged = flagged
         self._body = body = call.body
         self._timeout = body.options.get("timeout")
         self._row = body.backend and host.row(self.path, body.backend, self._timeout)
@@ -91,7 +99,7 @@ class Execution:
         self._timed_out = False
 
     def launch(self) -> asyncio.Task[None]:
-        context = self.call.context.copy()
+        context = self._workflow.in_attempt(self.call.context)
         context.run(position.set, Position(self._workflow, self.path, step=self))
         self.task = asyncio.Task(self._run(), context=context)
         return self.task
@@ -102,6 +110,8 @@ class Execution:
             return
         self.interrupted = True
         self.interrupted_at = self._host.loop.time()
+        if self.task in self._host.functions:
+            self._flagged[self] = None
         if self._cancelable and self.task:
             self._canceled = self.task.cancel()
         if self.commit:
@@ -261,6 +271,7 @@ class Execution:
         """Returns once no input can give up the step before its outcome is delivered."""
         self.check_awaited()
         self.commit = self._host.loop.create_future()
+        self._flagged[self] = None
         self._host.news.set()
         await self.commit
 
@@ -287,4 +298,4 @@ class Execution:
         self._workflow.abort(code, message)
 
     def start(self, coroutine: Any) -> asyncio.Task[Any]:
-        return asyncio.Task(coroutine, context=self.call.context.copy())
+        return asyncio.Task(coroutine, context=self._workflow.in_attempt(self.call.context))

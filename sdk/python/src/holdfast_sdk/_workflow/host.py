@@ -44,6 +44,8 @@ class Host(ABC):
         self.journal = Journal()
         self.writes: list[Message] = []
         """The JobTurns of the journal."""
+        self.paths_read: list[str] = []
+        """Those of the entries that this attempt has inherited."""
         self.uploaded: dict[str, Large] = {}
         """The large results of the latest write, which need no download."""
         self.progress: Message | None = None
@@ -64,6 +66,7 @@ class Host(ABC):
                 self.writes.append(turns | {"sequence": call["sequence"]})
             else:
                 self.journal.merge(call)
+                self.paths_read.append(call["path"])
 
     def notify(self) -> None:
         """Wakes the attempt. Any thread may call it."""

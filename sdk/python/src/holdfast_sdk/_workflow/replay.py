@@ -60,8 +60,8 @@ class Replay:
         """The last turn that a write describes."""
         self.mismatch = ""
         """The first difference from the journal."""
+        self.download = download
         self._version = str(version)
-        self._download = download
         self._without = without
         self._runtime = RUNTIME
         self._changed: dict[tuple[str, str], str] = {}
@@ -85,7 +85,7 @@ class Replay:
         for path in write["inputs"]:
             outcome = self._outcome_before(write, path)
             if outcome and "large_value" in outcome:
-                outcome = outcome | {"value": await self._download(outcome)}
+                outcome = outcome | {"value": await self.download(outcome)}
             if workflow.fault:
                 return
             loop.turn += 1

@@ -6,6 +6,7 @@ import itertools
 import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
+from contextvars import copy_context
 from datetime import datetime, timezone
 from decimal import Decimal
 from typing import Any, NoReturn
@@ -32,7 +33,7 @@ from .._leasing.text import Stream, Writer
 from .._runtime.blocks import contextmanager
 from .._runtime.lazy import Lazy
 from .._sql.backend import Backend
-from .._values.codec import Duration, Message, adapter_for, dumps, encode, milliseconds, seconds
+from .._values.codec import Duration, Message, adapter_for, encode, milliseconds, seconds
 from . import groups, values
 from .arguments import bound_to, copy_bound, copy_of, digest_of
 from .calls import Body, Call
@@ -91,6 +92,12 @@ class WorkflowRun:
     _writer = Lazy(lambda _: Writer())
 
     def __init__(self, host: Host, workflow: Workflow) -> None:
+        self._workflow = workflow
+        self._sizes: dict[str, int] = {}
+        self._attach(host)
+
+    def _attach(self, host: Host) -> None:
+        """A workflow that is kept in memory has the same run in several attempts."""
         job = host.lease.job
         self.job_id = host.lease.job_id
         self.kind: str = job["kind"]
@@ -99,8 +106,7 @@ class WorkflowRun:
         self.labels: Mapping[str, str] = job.get("labels") or {}
         self.fencing_token: int = host.lease.message["fencing_token"]
         self._host = host
-        self._workflow = workflow
-        self._sizes: dict[str, int] = {}
+        vars(self).pop("_writer", None)
 
     def __repr__(self) -> str:
         return f"<Run of workflow {self.job_id!r}>"
@@ -326,7 +332,8 @@ class WorkflowRun:
         spec = job_spec(definition, input, options, warn=None)
         if not journal.has(workflow.locate(name).scope, name):
             check_input(definition, input, spec, workflow.warn, tolerant=False)
-            self._observe_spawn(spec)
+            if self._host.middleware and not self.replaying:
+                workflow.in_attempt(copy_context()).run(self._observe_spawn, spec)
         cleans_up = self.cancel_reason is not None or any(block.open for block in cleanups.get())
         spawn = {"job": spec, "detached": detached, "compensating": compensating}
         spawn["cleanup"] = compensating or cleans_up
@@ -342,11 +349,10 @@ class WorkflowRun:
         return child
 
     def _observe_spawn(self, spec: Message) -> None:
-        if self._host.middleware and not self.replaying:
-            labels = {**self.labels, **spec.get("labels", {})}
-            operation = Operation("submit", spec["kind"], "", labels, outcome="completed")
-            with outside(), surround(self._host.middleware, operation):
-                spec["labels"] = operation.labels
+        labels = {**self.labels, **spec.get("labels", {})}
+        operation = Operation("submit", spec["kind"], "", labels, outcome="completed")
+        with outside(), surround(self._host.middleware, operation):
+            spec["labels"] = operation.labels
 
     async def child_id(self, child: WorkflowFuture) -> Any:
         """Is a step, because only an input can wake the caller when the spawn is stored."""
@@ -392,9 +398,10 @@ class WorkflowRun:
     async def should_continue_as_new(self, name: str) -> Any:
         async def is_long() -> bool:
             for path, call in self._host.journal.calls.items():
+                if len(self._sizes) >= _LONG_CALLS:
+                    break
                 if call["done"] and path not in self._sizes:
-                    large = call.get("large_value")
-                    self._sizes[path] = large["size"] if large else len(dumps(call.get("value")))
+                    self._sizes[path] = values.stored_size(call)
             return len(self._sizes) >= _LONG_CALLS or sum(self._sizes.values()) >= _LONG_BYTES
 
         return await self.step(name, is_long)

@@ -1,17 +1,21 @@
 """Sorts the open calls into the steps that can start, and what the node is asked for. Spec 17.4."""
 
 from collections import defaultdict
+from collections.abc import Iterable
 
 from .._errors import text_of, truncate
 from .._values.codec import Message, decode
 from .calls import Call, Waiter
 from .execution import Execution
 from .host import Host
+from .lanes import Lanes
 from .steps import Steps
 from .workflow import Workflow
 
 # Every settlement repeats the waits, so a wide job sends only the oldest of those that are alike.
 _MAX_ALIKE = 250
+# Up to this many waits are cheaper to repeat in each request than to index.
+_MAX_REPEATED = 32
 
 
 class Agenda:
@@ -19,6 +23,8 @@ class Agenda:
 
     def __init__(self, host: Host, workflow: Workflow, steps: Steps) -> None:
         self.waits: list[Message] = []
+        self.lanes: Lanes | None = None
+        """If it is set, it has the timers, signal waits and children, which `waits` then lacks."""
         self.startable: list[Execution] = []
         has_runs = bool(steps.running or steps.finished or steps.unwinding)
         self.busy = has_runs or steps.undos.holds_suspension
@@ -31,7 +37,7 @@ class Agenda:
         self._steps = steps
         self._groups: dict[Waiter, int] = {}
         self._alike: defaultdict[object, int] = defaultdict(int)
-        for call in workflow.open.values():
+        for call in self._choose_calls():
             if call.held:
                 continue
             if run := steps.next_run(call):
@@ -40,6 +46,19 @@ class Agenda:
                 self.busy = True  # it has yet to get its number
             else:
                 self._add_wait(call)
+        self.has_waits = bool(self.waits or self.lanes)
+
+    def _choose_calls(self) -> Iterable[Call]:
+        workflow = self._workflow
+        if len(workflow.open) <= _MAX_REPEATED:
+            return workflow.open.values()
+        may_omit = self._host.lease.job["workflow"].get("may_omit_waits")
+        holds_items = any(slots.held or slots.has_queue for slots in workflow.maps)
+        if len(workflow.waiting) <= _MAX_REPEATED or not may_omit or holds_items:
+            return [*workflow.waiting.values(), *workflow.idle.values()]
+        workflow.lanes = workflow.lanes or Lanes(workflow.journal, workflow.waiting.values())
+        self.lanes = workflow.lanes
+        return workflow.idle.values()
 
     def _add_run(self, run: Execution) -> None:
         if run.task:

@@ -13,6 +13,7 @@ from .. import codes
 from .._errors import ClusterError, ProxyError, ResourceError, fault
 from .._jobs.kinds import Kind
 from .._leasing.batch import Batcher
+from .._leasing.journal_cache import JournalCache
 from .._leasing.leases import Lease
 from .._leasing.slots import Slots
 from .._leasing.text import Sender, TextQueue, Writer
@@ -25,18 +26,29 @@ from .._transport.transport import Transport, backoffs
 from .._values.codec import Duration, Large, Message, dumps
 from .attempt import Attempt
 from .host import Halted, Host
+from .kept import Kept
 from .workflow import Workflow
 
 _PATIENCE_SECONDS = 1
 _POSTPONE_MS = 1000
 _MAX_POSTPONE_MS = 10_000
 _BLOCKED_SECONDS = 2.0
+_MAX_REPLAYED_CALLS = 10_000
+# The node stores equal warnings once, however many workers send them.
+_REPLAYS = (
+    f"a worker has replayed over {_MAX_REPLAYED_CALLS:,} calls of this job: set keep_in_memory=True"
+    " on the workflow if its waits take under a minute, or continue as new"
+)
 
 
 class WorkerHost(Host):
     traced = True
     checked = True
     """A deploy check stops every workflow at its last recorded call."""
+    keeps = False
+    """The workflow stays in memory when it is suspended."""
+    resumed: Kept | None = None
+    """The workflow of an earlier attempt, until this one runs it."""
 
     def __init__(
         self,
@@ -47,6 +59,7 @@ class WorkerHost(Host):
         sender: Sender,
         slots: Slots,
         receipts: Receipts,
+        journals: JournalCache[Kept],
         worker_stopping: Callable[[], bool],
     ) -> None:
         super().__init__(lease, kind)
@@ -61,6 +74,7 @@ class WorkerHost(Host):
         self._timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
         self._batcher = batcher
         self._slots = slots
+        self._journals = journals
         self._worker_stopping = worker_stopping
         self._repeatable = False
 
@@ -70,7 +84,10 @@ class WorkerHost(Host):
             advice = "submit it without once, and pass that option to its steps"
             message = f"a workflow cannot run at most once: {advice}"
             return {"failure": fault(codes.INVALID_STEP, message)}
-        attempt = Attempt(self, input)
+        attempt = Attempt(self, input, self._journals if self.keeps else None, self.resumed)
+        self.resumed = None
+        if self.writes and not self.kind.handler.keep_in_memory and not self.checking:
+            self._count_replay(attempt.workflow)
         self.workflow = attempt.workflow
         watchers: list[asyncio.Task[None] | asyncio.TimerHandle] = []
         if self._timeout < math.inf and not self.checking:
@@ -89,6 +106,12 @@ class WorkerHost(Host):
         # After a failure that is not final, a canceled job gets another attempt to clean up.
         final = outcome.get("failure", {}).get("final", False)
         return outcome | {"cleaning_up": final and self.lease.cancel_reason is not None}
+
+    def _count_replay(self, workflow: Workflow) -> None:
+        calls = len(self.journal.calls)
+        total = self._journals.add_replayed(self.lease.job_id, calls)
+        if total - calls <= _MAX_REPLAYED_CALLS < total:
+            workflow.warn(codes.WORKFLOW_REPLAYS, _REPLAYS)
 
     async def _watch_total_timeout(self) -> None:
         await asyncio.sleep(self.lease.may_time_out_at - now())

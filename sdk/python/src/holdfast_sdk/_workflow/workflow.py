@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 import contextvars
 import ctypes
+import heapq
 import inspect
 import itertools
 import sys
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, NoReturn, Protocol
 
@@ -26,6 +28,7 @@ from .arguments import MAX_SUBSETS, Fields, added_fields
 from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
+from .lanes import Lanes
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
 
 _MAX_CANCELS = 100
@@ -79,6 +82,16 @@ class Workflow:
         self.calls: dict[str, Call] = {}
         self.open: dict[str, Call] = {}
         """The calls that some branch is awaiting."""
+        self.waiting: dict[str, Call] = {}
+        """The open timers, signal waits and children."""
+        self.lanes: Lanes | None = None
+        """An index of those, from when they were first too many for a request."""
+        self.idle: OrderedDict[str, Call] = OrderedDict()
+        """The open steps and questions, except from a function's start until it is settled."""
+        self.first_context = contextvars.copy_context()
+        """That of the attempt which has started it, with what middleware has set."""
+        self.resumed_context: contextvars.Context | None = None
+        """That of the current attempt, if it is a later one."""
         self.coroutines: list[tuple[object, Any]] = []
         """The calls that it has to await, with their names."""
         self.maps: list[Slots] = []
@@ -99,6 +112,7 @@ class Workflow:
         self.given_up: list[Call] = []
         self.pending: dict[str, Call] = {}
         """The open calls that have a stored outcome."""
+        self._pending_heap: list[tuple[int, str]] = []
 
         # How it has ended.
         self.fault: Message | None = None
@@ -217,6 +231,8 @@ class Workflow:
         call.body = call.body and call.body.without_args()  # they may be large
         call.turn = self.loop.turn
         for waiter in call.waiters:
+            if self.lanes and call.path in self.waiting:
+                self.lanes.remove(call, waiter)
             waiter.remaining -= 1
             over = not waiter.remaining or (call.failed and not waiter.settle)
             if over and not waiter.future.done():
@@ -296,15 +312,14 @@ class Workflow:
         self.locate(calls[0].path)
         waiter = Waiter(self.loop.create_future(), count, settle)
         for call in calls:
-            call.waiters[waiter] = None
-            self.open[call.path] = call
-            if self.stored_outcome(call):
-                self.pending[call.path] = call
+            self._open_call(call, waiter)
         try:
             return await waiter.future
         finally:
             for call in calls:
                 del call.waiters[waiter]
+                if self.lanes and call.path in self.waiting:
+                    self.lanes.remove(call, waiter)
                 if not call.waiters:
                     self._close_call(call)
 
@@ -317,9 +332,41 @@ class Workflow:
                 call.turn = self.loop.turn
                 self.given_up.append(call)
 
+    def _open_call(self, call: Call, waiter: Waiter) -> None:
+        call.waiters[waiter] = None
+        self.open[call.path] = call
+        if call.body:
+            self.idle[call.path] = call
+        else:
+            self.waiting[call.path] = call
+            if self.lanes:
+                self.lanes.add(call, waiter)
+        self.check_pending(call)
+
     def _close_call(self, call: Call) -> None:
-        self.open.pop(call.path, None)
-        self.pending.pop(call.path, None)
+        for calls in (self.open, self.waiting, self.idle, self.pending):
+            calls.pop(call.path, None)
+
+    def check_pending(self, call: Call) -> None:
+        """Makes an open call pending if its outcome is stored."""
+        if call.path not in self.pending and (outcome := self.stored_outcome(call)):
+            self.pending[call.path] = call
+            heapq.heappush(self._pending_heap, (outcome["sequence"], call.path))
+
+    def oldest_pending(self) -> Call:
+        while (path := self._pending_heap[0][1]) not in self.pending:
+            heapq.heappop(self._pending_heap)
+        return self.pending[path]
+
+    def in_attempt(self, context: contextvars.Context) -> contextvars.Context:
+        """Returns the current attempt's context, with the variables that workflow code has set."""
+        if self.resumed_context is None:
+            return context.copy()
+        merged = self.resumed_context.copy()
+        for variable, value in context.items():
+            if variable not in self.first_context or self.first_context[variable] is not value:
+                merged.run(variable.set, value)
+        return merged
 
     def stored_outcome(self, call: Call) -> Message | None:
         """That of a question may be the failure of the step that sends it."""

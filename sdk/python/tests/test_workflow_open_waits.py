@@ -1,0 +1,86 @@
+"""A workflow with many open waits lists only a few of them in each request. Spec 17.4."""
+
+import asyncio
+import random
+
+import pytest
+from support import await_suspension, running
+
+from holdfast_sdk._workflow.worker_host import WorkerHost
+
+COUNT = 100
+
+
+@pytest.fixture
+def requests(monkeypatch):
+    sent, advance = [], WorkerHost.advance
+
+    def note(host, request, *args):
+        sent.append(request)
+        return advance(host, request, *args)
+
+    monkeypatch.setattr(WorkerHost, "advance", note)
+    monkeypatch.setattr("holdfast_sdk._workflow.waits._MAX_REPEATED", 4)
+    return sent
+
+
+def waits_per_call(requests):
+    return sum(len(request.get("waits", ())) for request in requests) / COUNT
+
+
+def test_timers(app, kind, result, requests):
+    @app.workflow(kind)
+    async def job(run, _: None) -> None:
+        await asyncio.gather(*(run.sleep(f"nap {n}", n / 1000) for n in range(COUNT)))
+
+    result(job)
+    assert waits_per_call(requests) < 10
+
+
+@pytest.mark.parametrize("names", [1, COUNT])
+def test_signals_are_delivered_in_their_order(app, kind, requests, names):
+    @app.workflow(kind, keep_in_memory=True)
+    async def job(run, _: None) -> list[int]:
+        values = []
+
+        async def take(n):
+            values.append(await run.wait_for(f"a/{n % names}%", int))
+
+        await run.map("waits", range(COUNT), take, limit=COUNT)
+        return values
+
+    order = random.Random(1).sample(range(COUNT), COUNT)
+    with running(app):
+        submitted = app.sync.submit(job, None)
+        for n in order:
+            if n % 10 == 0:
+                await_suspension(app, submitted)
+                app.sync.signal(submitted, f"a/{n % names}%", "this does not decode")
+            app.sync.signal(submitted, f"a/{n % names}%", n)
+        assert app.sync.result(submitted, timeout=30) == order
+    assert waits_per_call(requests) < 10
+
+
+@pytest.mark.parametrize("as_group", [False, True])
+def test_children(app, kind, as_group):
+    @app.job(f"{kind}-child")
+    async def child(run, n: int) -> int:
+        return n
+
+    @app.workflow(kind, keep_in_memory=True)
+    async def job(run, _: None) -> list[int]:
+        children = [run.spawn(f"child {n}", child, n) for n in range(COUNT)]
+        return await (run.all(children) if as_group else asyncio.gather(*children))
+
+    with running(app):
+        assert app.sync.result(app.sync.submit(job, None), timeout=30) == list(range(COUNT))
+
+
+def test_an_older_cluster_gets_all_waits(app, kind, result, requests):
+    @app.workflow(kind)
+    async def job(run, _: None) -> None:
+        run._host.lease.job["workflow"].pop("may_omit_waits", None)
+        await asyncio.gather(*(run.sleep(f"nap {n}", 0) for n in range(10)))
+
+    result(job)
+    assert not any("omitted" in request for request in requests)
