@@ -46,7 +46,7 @@ export function tracing({ tracerProvider }: { tracerProvider?: otel.TracerProvid
       const span = tracer.startSpan(`run ${kind}`, { kind: otel.SpanKind.CONSUMER, attributes }, parent);
       const spans = attemptSpans.get(run) ?? { latest: span };
       spans.latest = span;
-      attemptSpans.set(run, spans).set(span, spans);
+      if (guard.watch) attemptSpans.set(run, spans).set(span, spans);
       // Only a process with workflows has the guard. `tracer` may be a proxy from before the provider was registered.
       if (guard.watch && span.isRecording()) adaptSpans((tracerProvider ?? otel.trace).getTracer("holdfast-sdk"));
       return observer(span, parent);

@@ -25,10 +25,12 @@ test("generated workflows leave the same journals if workers keep them in memory
 });
 
 test("generated workflows survive faults if their requests omit waits", async () => {
+  const counts = new Counts();
   for (const seed of seeds) {
     const scenario = { ...scenarioOf(programOf(seed)), omitsWaits: true, keepers: seed % 3 };
-    await playWithFaults(scenario, seed, { stride: 0, mixes: 1 });
+    await playWithFaults(scenario, seed, { stride: 0, mixes: 1, counts });
   }
+  assert.ok(counts.has("placeholders") && counts.has("omitted children"));
 });
 
 test("the journals of an earlier engine replay", async () => {

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { after, test, type TestContext } from "node:test";
-import { Holdfast, type Hooks, type WorkerOptions, type WorkflowRun } from "holdfast-sdk";
+import { Holdfast, type Hooks, type Step, type WorkerOptions, type WorkflowRun } from "holdfast-sdk";
 import { replay } from "holdfast-sdk/testing";
 import { collected, deferred, eventually, Fixture, proxy } from "./helpers.js";
-import { decline, Harness, silent } from "./workflow-helpers.js";
+import { aborted, decline, Harness, silent } from "./workflow-helpers.js";
 
 const shutdown = new AbortController();
 const stopped: Promise<void>[] = [];
@@ -94,17 +94,18 @@ class Loop {
 const unblock = new Map<string, () => void>();
 let active: string | undefined;
 
-async function switchTo(worker: string): Promise<void> {
+async function switchTo(worker: string | undefined): Promise<void> {
   const previous = active;
   if (previous === worker) return;
   if (previous) {
     await h.app.submit(`block-${previous}`);
     await eventually(() => unblock.has(previous));
   }
+  active = worker;
+  if (!worker) return;
   if (!unblock.has(worker)) startShared(worker);
   unblock.get(worker)?.();
   unblock.delete(worker);
-  active = worker;
 }
 
 function startShared(worker: string): void {
@@ -213,6 +214,7 @@ for (const [name, replace] of Object.entries(replacements)) {
       await job.send("7", "8", "9"); // the new journal is longer than the cached one
     });
     assert.deepEqual(await job.end(), ["7", "8", "9"]);
+    assert.equal(job.starts.at(-1), "a");
     assert.ok(!job.endings.includes("released"));
   });
 }
@@ -252,6 +254,23 @@ for (const lenient of [false, true]) {
   });
 }
 
+test("a workflow gets the result that another worker has left pending in its shutdown", async (t) => {
+  let runs = 0;
+  const flaky = async (step: Step) => (++runs === 1 ? assert.fail("down") : aborted(step).then(() => "done"));
+  const job = await begin((run) => () => run.step("flaky", flaky, { backoff: { firstMs: 3_600_000, longestMs: 3_600_000 } }));
+  await job.send("1");
+  await switchTo(undefined);
+  const f = new Fixture(t, [h.node]);
+  Loop.define(f.app, "loop", "own");
+  const stop = f.work();
+  await h.cli("release", job.id);
+  await eventually(() => runs === 2);
+  await stop();
+  await switchTo("a");
+  assert.deepEqual(await job.end(), ["done"]);
+  assert.deepEqual([runs, job.starts], [2, ["own"]]);
+});
+
 test("a workflow that is disturbed while it is kept is replayed", async () => {
   const job = await begin();
   void (job.runs.at(-1)?.deref() as WorkflowRun).step("from outside", () => null);
@@ -261,23 +280,23 @@ test("a workflow that is disturbed while it is kept is replayed", async () => {
 });
 
 test("a resumed workflow cleans up after a cancellation, and can be continued", async () => {
-  let undone = 0;
+  let undoneIn: object | undefined;
   const job = await begin((run) => () => {
-    const undo = () => run.cleanup(() => run.step("undo", () => ++undone));
+    const undo = () => run.cleanup(() => run.step("undo", () => void (undoneIn = run)));
     return run.waitFor("never").finally(undo);
   });
   await job.send("1");
+  const kept = job.runs[1]?.deref();
   await h.cancel(job.id);
-  assert.equal(undone, 1);
+  assert.ok(kept && undoneIn === kept);
   await job.after(() => h.cli("continue", job.id, "--from=turn 0"));
   assert.deepEqual(await job.end(), []);
 });
 
 test("a resumed workflow that fails can be continued", async () => {
-  let pay: () => string = decline;
-  const job = await begin((run) => () => run.step("pay", pay));
+  // The step fails only in the run that was kept.
+  const job: Loop = await begin((run) => () => run.step("pay", () => (job.starts.length === 0 ? decline() : "paid")));
   await job.after(() => h.app.signal(job.id, "word", "1"), "failed");
-  pay = () => "paid";
   await job.after(() => h.app.continueJob(job.id));
   assert.deepEqual(await job.end(), ["paid"]);
 });
@@ -304,14 +323,14 @@ test("a claim waits for the response to the suspension before it", async (t) => 
 });
 
 test("workflows share the budget of the cache, and a shutdown frees them", async (t) => {
-  const { kind, warnings, stop } = ownWorker(t, { cacheLimits: { maxBytes: 60_000 } });
+  const { kind, warnings, stop } = ownWorker(t, { cacheLimits: { maxBytes: 50_000 } });
   const first = await new Loop().begin(kind);
   const second = await new Loop().begin(kind);
   await collected(first.runs.at(-1));
   await first.send("1", "2");
   assert.deepEqual(first.starts, ["own"]);
 
-  await first.send("x".repeat(8000), "3", "4");
+  await first.send("x".repeat(10_000), "3", "4");
   assert.deepEqual(first.starts, ["own", "own", "own"]);
   assert.equal(warnings.filter((text) => text.includes("too large to keep in memory")).length, 1);
 

@@ -20,9 +20,9 @@ interface Prefix {
   bytes: number;
   replayedCalls: number;
   /** The running attempt that has read exactly these pages, if it may leave its workflow in memory. */
-  reader?: { key: number; terms: string; onEnd?: () => void };
+  reader?: { key: number; rules: string; onEnd?: () => void };
   /** The workflow that it has left, which is in the main thread. */
-  kept?: { key: number; terms: string; bytes: number; expiry: NodeJS.Timeout };
+  kept?: { key: number; rules: string; bytes: number; expiry: NodeJS.Timeout };
   warnedOfSize?: boolean;
 }
 
@@ -60,7 +60,7 @@ export class Journals {
     const prefix = this.#prefixes.get(job_id);
     if (!prefix) return;
     const isValid = prefix.id === job.journal_id && prefix.end <= inherited;
-    if (isValid && prefix.kept?.terms === termsOf(job)) job.resumes = this.#takeWorkflow(prefix);
+    if (isValid && prefix.kept?.rules === replayRulesOf(job)) job.resumes = this.#takeWorkflow(prefix);
     this.forget(job_id);
     if (!isValid) return;
     this.#put(job_id, prefix);
@@ -88,10 +88,10 @@ export class Journals {
     const prefix = job.workflow && this.#prefixes.get(job.lease.job_id);
     if (!prefix || prefix.id !== job.journal_id) return;
     if (this.#link.config.keptKinds.includes(job.kind)) {
-      if (prefix.end === job.journal_end) prefix.reader = { key, terms: termsOf(job) };
+      if (prefix.end === job.journal_end) prefix.reader = { key, rules: replayRulesOf(job) };
     } else if (prefix.replayedCalls <= manyReplayedCalls) {
       prefix.replayedCalls += new Set(job.journal.flatMap(({ path }) => path || [])).size;
-      job.replays_much = prefix.replayedCalls > manyReplayedCalls;
+      job.warns_of_replays = prefix.replayedCalls > manyReplayedCalls;
     }
   }
 
@@ -99,10 +99,10 @@ export class Journals {
   noteEnd(key: number, jobId: string, bytes: number | undefined): void {
     const prefix = this.#prefixes.get(jobId);
     if (prefix?.reader?.key === key) {
-      const { terms } = prefix.reader;
+      const { rules } = prefix.reader;
       this.forget(jobId);
       if (bytes && prefix.bytes + bytes <= this.#maxBytes) {
-        prefix.kept = { key, terms, bytes, expiry: setTimeout(() => this.#evictWorkflow(prefix), this.#idleMs) };
+        prefix.kept = { key, rules, bytes, expiry: setTimeout(() => this.#evictWorkflow(prefix), this.#idleMs) };
       } else if (bytes && !prefix.warnedOfSize) {
         prefix.warnedOfSize = true;
         this.#link.warn(tooLarge, { job: jobId });
@@ -163,7 +163,7 @@ export class Journals {
 }
 
 /** Describes what a workflow's run depends on, apart from its journal. */
-function termsOf({ strict, handler_version }: wire.Attempt): string {
+function replayRulesOf({ strict, handler_version }: wire.Attempt): string {
   return JSON.stringify([strict, handler_version]);
 }
 

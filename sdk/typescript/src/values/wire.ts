@@ -238,7 +238,7 @@ export interface Attempt extends JournalPage {
   /** The worker adds this: the key of the attempt whose workflow is in memory. `journal` then has only what is new. */
   resumes?: number;
   /** The worker adds this: with this attempt, it has replayed enough calls of the job for a warning. */
-  replays_much?: boolean;
+  warns_of_replays?: boolean;
   /** The worker adds this for a workflow in a deploy check. */
   checking?: boolean;
   /** The worker adds this: when that time is up, on the boot clock. */

@@ -342,7 +342,7 @@ export class Worker {
     this.#attempts.set(key, host);
     // Without its workflow, the attempt would take the end of the journal for all of it.
     if (this.#draining || (job.resumes !== undefined && !kept)) host.halt();
-    if (job.replays_much && !registration.keepInMemory && !job.checking)
+    if (job.warns_of_replays && !registration.keepInMemory && !job.checking)
       host.warnings.add(codes.workflowReplays, replayWarning);
     const endWatch = host.keeps && this.#hooks.length > 0 ? watchStores() : undefined;
     const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(attempt.replay.run));

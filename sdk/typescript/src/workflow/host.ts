@@ -40,7 +40,7 @@ export class Host implements LeasedAttempt {
   readonly writes: wire.Turns[];
   /** For a workflow that was kept in memory: how many writes it has applied, and the paths of the new entries. */
   readonly resumed: { applied: number; paths: string[] } | undefined;
-  /** That workflow has yet to apply the other writes. */
+  /** A workflow that was kept in memory has yet to apply the writes since then. */
   catchingUp: boolean;
   /** The cluster's times at which the job first started, and at which this attempt did. */
   readonly startedMs: number;
@@ -65,7 +65,7 @@ export class Host implements LeasedAttempt {
   verdict: wire.Outcome | undefined;
   /** The status with which the lease has ended. */
   ended: wire.Status | undefined;
-  /** That status, if it has suspended the job and confirms all records. The one for a repeated request may not. */
+  /** The status that has suspended the job, if it confirms all records. The one for a repeated request may not. */
   suspension: wire.Status | undefined;
   onHalt: ((why: string) => void) | undefined;
   readonly #trust: Trust;
@@ -117,7 +117,7 @@ export class Host implements LeasedAttempt {
     return swapStores(this.#firstStores, this.#stores, fn);
   }
 
-  /** Goes the other way, or the stores that an abort listener inherits would later pass for the workflow's own. */
+  /** Enters the context of workflow code, so that an abort listener does not inherit the stores of this attempt. */
   inFirstAttempt<T>(fn: () => T): T {
     return swapStores(this.#stores, this.#firstStores, fn);
   }
@@ -242,8 +242,8 @@ export class Host implements LeasedAttempt {
     const { code, message: error } = failure;
     const diverged = code === codes.replayDiverged || code === codes.stepChanged;
     // A workflow in memory may have read an old setting, so only a replay from the start can fail this way.
-    if (this.catchingUp || (this.resumed && diverged)) {
-      this.warn("the workflow in memory differs from its journal, so the next attempt replays it", { code, error });
+    if ((this.keeps && this.suspension) || this.catchingUp || (this.resumed && diverged)) {
+      this.warn("cannot resume the workflow from memory, so the next attempt replays it", { code, error });
       this.halt();
     } else {
       this.warn("job attempt failed", { code, error });

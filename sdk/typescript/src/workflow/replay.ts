@@ -65,11 +65,15 @@ export class Replay {
     return this.#host;
   }
 
-  /** Estimates the workflow's memory. Its variables are unknown, so each value counts for them and for the journal. */
+  /** Estimates the workflow's memory, without its variables. */
   get bytes(): number {
     const { job, journal, writes } = this.#host;
-    const values = (job.large_input?.size ?? stringify(job.input).length) + journal.valueBytes();
-    return workflowBytes + this.workflow.calls.size * callBytes + writes.length * writeBytes + 2 * values;
+    try {
+      const values = (job.large_input?.size ?? stringify(job.input).length) + journal.valueBytes();
+      return workflowBytes + this.workflow.calls.size * callBytes + writes.length * writeBytes + values;
+    } catch {
+      return Infinity; // another client may have stored a value that cannot be encoded again, such as 1e999
+    }
   }
 
   /** Gives a workflow that was kept in memory to its next attempt. */

@@ -55,7 +55,7 @@ export class WaitIndex {
   /** There is news since the latest request. */
   changed = false;
   readonly #journal: Journal;
-  readonly #calls: ReadonlyMap<string, Call>;
+  readonly #open: ReadonlyMap<string, Call>;
   readonly #lanes = new Map<unknown, Lane>();
   /** The lanes that the next request has to list. */
   readonly #dirty = new Set<Lane>();
@@ -70,7 +70,7 @@ export class WaitIndex {
 
   constructor(journal: Journal, open: ReadonlyMap<string, Call>) {
     this.#journal = journal;
-    this.#calls = open;
+    this.#open = open;
     for (const call of open.values()) for (const waiter of call.waiters) this.add(call, waiter);
   }
 
@@ -178,7 +178,7 @@ export class WaitIndex {
   }
 
   #lanesOfChild(id: string): Lane[] {
-    const call = this.#calls.get(this.#journal.childPaths.get(id) ?? "");
+    const call = this.#open.get(this.#journal.childPaths.get(id) ?? "");
     return call ? [...call.waiters].flatMap((waiter) => this.#lanes.get(laneId(call, waiter)) ?? []) : [];
   }
 

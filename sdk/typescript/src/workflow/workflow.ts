@@ -92,7 +92,7 @@ export class Workflow implements ValueChecker {
   readonly calls = new Map<string, Call>();
   /** The calls that some branch is awaiting. */
   readonly open = new Map<string, Call>();
-  /** It exists once the workflow has had many of them. */
+  /** The index of the open calls exists once the workflow has had many. */
   index: WaitIndex | undefined;
   readonly timeouts = new Map<string, Timeout>();
   /** The paths of the timeouts. A key may be earlier than the deadline, and is corrected when it comes first. */
@@ -102,6 +102,7 @@ export class Workflow implements ValueChecker {
   readonly maps = new Set<Slots>();
   /** The items of maps that a continue has left without their slots. */
   readonly heldItems = new Set<Item>();
+  #hadHeldItems = false;
   cancelReason: string | undefined;
   canceledMs: number | undefined;
   openCleanups = 0;
@@ -174,8 +175,7 @@ export class Workflow implements ValueChecker {
 
   async takeTurn(first: () => void): Promise<void> {
     this.#rejections = 0;
-    // An item that gets its slot back in this turn has deadlines again.
-    if (this.heldItems.size > 0) for (const path of this.timeouts.keys()) this.#deadlines.set(path, 0);
+    this.#hadHeldItems ||= this.heldItems.size > 0;
     for (let next: typeof first | undefined = first; next && !this.closed; next = this.blocks.nextRelease()) {
       const action = next;
       await runRound(this, () => positions.run(this.root, action));
@@ -412,6 +412,9 @@ export class Workflow implements ValueChecker {
 
   /** Returns the earliest timeout that can fire, or one without a path and a deadline. */
   nextTimeout(): { path: string; untilMs: number } {
+    // An item that has got its slot back has deadlines again.
+    if (this.#hadHeldItems) for (const path of this.timeouts.keys()) this.#deadlines.set(path, 0);
+    this.#hadHeldItems = false;
     for (let first = this.#deadlines.first; first && first.key < Infinity; first = this.#deadlines.first) {
       const untilMs = this.#deadlineOf(first.item);
       if (untilMs === first.key) return { path: first.item, untilMs };

@@ -183,6 +183,8 @@ export class SimulatedHost extends Host {
     const writes = records.length > 0 || turns !== undefined || suspend || waits?.some(({ permit }) => permit);
     if (writes) await this.reach("before write");
     if (!this.#hasLease) return lost;
+    if (waits?.some((wait) => wait.not_before)) this.trial.counts.add("placeholders");
+    if (request.omitted?.children) this.trial.counts.add("omitted children");
     const { permits } = this.trial.node;
     const status = this.trial.node.advance(request);
     if (status.state === "suspended") this.watch.suspends(permits);
