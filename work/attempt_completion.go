@@ -52,7 +52,7 @@ func (a *attempt) resultOf(err error) result {
 	if lost := a.Lease.Err(); lost != nil {
 		return result{outcome: OutcomeLost, err: errors.Join(lost, err)}
 	}
-	if errors.Is(err, errTimedOut) {
+	if errors.Is(err, errTimedOut) || errors.Is(err, errNeedsReplay) {
 		return result{outcome: OutcomeReleased, err: err}
 	}
 	failure := failureOf(err)
@@ -283,6 +283,9 @@ func checkJSON(result registry.JSON) error {
 // errTimedOut ends an attempt whose job has exceeded its [Timeout]. The leader fails the job once
 // the lease is released.
 var errTimedOut = errors.New("the job timed out")
+
+// errNeedsReplay releases the job of a resumed workflow, since only a replay can tell whether it has diverged.
+var errNeedsReplay = errors.New("the workflow in memory differs from its journal, so the next attempt replays it")
 
 // successResult returns the result of an attempt whose handler has returned no error.
 func (a *attempt) successResult(output *registry.ProcessAwaitOutput, left leftovers) result {

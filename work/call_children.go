@@ -96,5 +96,5 @@ func (c *baseCall) childResult(ctx context.Context, start, outcome *journal.Entr
 
 // readChildren adds those of the children that have finished to the journal's cache.
 func (a *attempt) readChildren(ctx context.Context, ids []string) error {
-	return handlerError(a.LookUpChildren(ctx, ids))
+	return handlerError(a.LookUpChildren(ctx, ids, false))
 }

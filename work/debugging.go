@@ -45,13 +45,14 @@ func Logger(ctx context.Context, run *Run) *slog.Logger {
 	if present(ctx, "run", run) != nil {
 		return slog.Default()
 	}
-	if !run.attempt.hasHandler() {
-		return slog.New(run.attempt.logHandler())
+	a := run.current()
+	if !a.hasHandler() {
+		return slog.New(a.logHandler())
 	}
-	step := run.attempt.stepOf(ctx)
+	step := a.stepOf(ctx)
 	if step == nil {
 		return run.attempt.engine.logger(ctx)
 	}
 	stream := &streamWriter{step: step, name: logStream, lenient: true}
-	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(stream, nil), run.attempt.logHandler()))
+	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(stream, nil), a.logHandler()))
 }

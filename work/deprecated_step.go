@@ -211,7 +211,7 @@ func (c *call) awaitAlignment(step string) error {
 // warnOfFailedStep is called when the handler carries on, which it may do after a failed Step.
 func (p *pass) warnOfFailedStep() {
 	if p.failedStep != "" {
-		p.run.WarnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", p.failedStep)
+		p.run.WarnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", "step", p.failedStep)
 		p.failedStep = ""
 	}
 }

@@ -90,7 +90,7 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if name == "" {
 		return none, Fail(FailureCannotWait, invalid("name", "name is empty: give the question a name"))
 	}
-	if err := run.attempt.checkSuspendable(); err != nil {
+	if err := run.current().checkSuspendable(); err != nil {
 		return none, err
 	}
 	ctx = unwatched(ctx)

@@ -5,12 +5,12 @@ package work
 // chooseEngine goes by the claim, which has recorded whether the job is a workflow.
 func chooseEngine(a *attempt) engine {
 	if a.Process.Runs.Workflow != "" {
-		return &workflowHost{handlerRun: handlerRun{attempt: a}}
+		return &workflowHost{handlerRun: handlerRun{attempt: a}, definition: a.worker.workflows[a.Kind()], run: a.public}
 	}
 	return &plainRun{attempt: a}
 }
 
-// engineState is what the engines keep between attempts. Workflows need nothing.
+// engineState is what the engines keep between attempts. Workflows use the journal cache.
 type engineState struct{ plain plainWorker }
 
 func (w *Worker) initEngines() (err error) {

@@ -14,6 +14,7 @@ type handlerOptions struct {
 	// version is nil unless the handler declares one.
 	version   *int
 	checkable bool
+	keeps     bool
 }
 
 // HandlerVersion declares the version of a handler, from 1 to 1,000. A job keeps the version of the
@@ -38,24 +39,23 @@ func HandleWith[In, Out any](w *Worker, kind string, fn func(ctx context.Context
 //	if run.HandlerVersion() >= 2 {
 //		_, err = work.Do(ctx, run, "check fraud", checkFraud)
 //	}
-func (r *Run) HandlerVersion() int { return int(r.attempt.Process.Runs.HandlerVersion) }
+func (r *Run) HandlerVersion() int { return int(r.current().Process.Runs.HandlerVersion) }
 
 // declaredOptions returns what the options of a handler say. Without a version, that is 0.
-func declaredOptions(kind string, opts []HandlerOption) (version uint32, checkable bool, err error) {
+func declaredOptions(kind string, opts []HandlerOption) (version uint32, o handlerOptions, err error) {
 	if err := rules.ValidateAllPresent("opts", opts); err != nil {
-		return 0, false, err
+		return 0, o, err
 	}
-	var o handlerOptions
 	for _, opt := range opts {
 		opt(&o)
 	}
 	switch {
 	case o.version == nil:
-		return 0, o.checkable, nil
+		return 0, o, nil
 	case *o.version < 1 || *o.version > rules.MaxHandlerVersion:
-		return 0, false, invalid("version", "the handler of kind %q has version %d: give 1 to %d", kind, *o.version, rules.MaxHandlerVersion)
+		return 0, o, invalid("version", "the handler of kind %q has version %d: give 1 to %d", kind, *o.version, rules.MaxHandlerVersion)
 	}
-	return uint32(*o.version), o.checkable, nil
+	return uint32(*o.version), o, nil
 }
 
 // handlerVersions returns the versions that the worker's claims declare.

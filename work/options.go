@@ -91,7 +91,7 @@ func WithoutPrefetch() WorkerOption { return func(o *workerOptions) { o.noPrefet
 // WithJournalCache sets how many bytes of memory the worker uses for the journals of recent jobs and the
 // results of their children. When such a job resumes in this worker, only its new events are read. The
 // least recently used journals are evicted, and one that exceeds the limit is read in full each time.
-// The default is 64 MiB, and 0 disables the cache.
+// The workflows with [KeepInMemory] share that memory. The default is 64 MiB, and 0 disables the cache.
 func WithJournalCache(maxBytes int) WorkerOption {
 	return func(o *workerOptions) { o.journalCacheBytes = maxBytes }
 }

@@ -1,9 +1,11 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -27,29 +29,34 @@ var (
 // Run is one attempt at a job, as passed to its handler. All methods are safe for concurrent use.
 type Run struct {
 	attempt attempt
+	// latest is the attempt that a workflow's function is in. With [KeepInMemory], that changes, and the
+	// field above has only the engine.
+	latest atomic.Pointer[attempt]
 }
 
+func (r *Run) current() *attempt { return cmp.Or(r.latest.Load(), &r.attempt) }
+
 // ID returns the ID of the job.
-func (r *Run) ID() string { return r.attempt.Process.ID }
+func (r *Run) ID() string { return r.current().Process.ID }
 
 // Kind returns the kind of the job.
-func (r *Run) Kind() string { return r.attempt.Process.Identity.Kind }
+func (r *Run) Kind() string { return r.current().Process.Identity.Kind }
 
 // Labels returns a copy of the job's labels: see [Label].
-func (r *Run) Labels() map[string]string { return labelMap(r.attempt.Process.Policy.Labels) }
+func (r *Run) Labels() map[string]string { return labelMap(r.current().Process.Policy.Labels) }
 
 // Process returns the job's registry record as of the start of the attempt. A large input is only
 // referred to; see [registry.LargeValue].
-func (r *Run) Process() registry.ProcessRecord { return r.attempt.Process }
+func (r *Run) Process() registry.ProcessRecord { return r.current().Process }
 
 // Attempt returns how many times the job has been dispatched, starting at 1. Resuming after a
 // suspension counts as a dispatch, so this is not the number of failures.
-func (r *Run) Attempt() uint64 { return r.attempt.Number }
+func (r *Run) Attempt() uint64 { return r.current().Number }
 
 // Lease returns the attempt's lease. Pass its fencing token, run.Lease().Fence().FencingToken, to
 // external stores so that they can reject a superseded worker. The worker releases the lease; the
 // handler must not.
-func (r *Run) Lease() *client.Lease { return r.attempt.Lease }
+func (r *Run) Lease() *client.Lease { return r.current().Lease }
 
 // Progress stores value, as JSON, as the job's progress, for [Status] and [Watch] to read. In a workflow's
 // own code it returns at once, and the job's next write stores the latest value.
@@ -62,24 +69,24 @@ func (r *Run) Progress(value any) error {
 	if err != nil {
 		return Fail(FailureOutput, fmt.Errorf("cannot encode progress as JSON: %w", err))
 	}
-	if r.attempt.engine.defersProgress(payload) {
+	if r.current().engine.defersProgress(payload) {
 		return nil
 	}
-	return r.attempt.storeProgress(payload)
+	return r.current().storeProgress(payload)
 }
 
 // CancelRequested reports whether cancellation of the job was requested, and the reason, if any.
 // A workflow, and the replay of a plain job with a [HandlerVersion], learn of it when its context is canceled.
 func (r *Run) CancelRequested() (reason string, requested bool) {
-	if r.attempt.engine == nil { // an application's test may pass a zero Run to its handler
+	if r.current().engine == nil { // an application's test may pass a zero Run to its handler
 		return "", false
 	}
-	return reasonOf(r.attempt.engine.cancelReason())
+	return reasonOf(r.current().engine.cancelReason())
 }
 
 // AbandonRequested reports whether an abandon request was made for the job, and the reason, if any.
 func (r *Run) AbandonRequested() (reason string, requested bool) {
-	return reasonOf(r.attempt.stopRequests().Abandon)
+	return reasonOf(r.current().stopRequests().Abandon)
 }
 
 // Replaying reports whether the handler is repeating code that an earlier run has passed. It is false
@@ -89,7 +96,7 @@ func (r *Run) AbandonRequested() (reason string, requested bool) {
 // one has neither started anything new nor received a cancellation. That is also true where a deploy has
 // removed a recorded call, so log with [Logger], which notices that.
 func (r *Run) Replaying(ctx context.Context) bool {
-	return r != nil && r.attempt.engine.replaying(ctx)
+	return r != nil && r.current().engine.replaying(ctx)
 }
 
 // ErrWaiting means that the job is suspended. The calls of a workflow never return it: see [HandleWorkflow].

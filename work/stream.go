@@ -35,10 +35,10 @@ func Stream(ctx context.Context, run *Run, name string) io.Writer {
 	if err := present(ctx, "run", run); err != nil {
 		return failedWriter{err}
 	}
-	if step := run.attempt.stepOf(ctx); step != nil {
+	if step := run.current().stepOf(ctx); step != nil {
 		return &streamWriter{step: step, name: name}
 	}
-	if !run.attempt.hasHandler() {
+	if !run.current().hasHandler() {
 		return failedWriter{errors.New("the handler has not started: call work.Stream in middleware instead of a hook")}
 	}
 	return run.attempt.engine.stream(ctx, name)

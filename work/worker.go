@@ -118,11 +118,14 @@ func decodingInput[In, Out any](fn func(ctx context.Context, run *Run, in In) (O
 }
 
 func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
-	version, checkable, err := declaredOptions(kind, opts)
+	version, o, err := declaredOptions(kind, opts)
+	if o.keeps {
+		err = invalid("opts", "the handler of kind %q cannot be kept in memory: register it with work.HandleWorkflow", kind)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mayRegister(kind, h != nil, w.handlers[kind] != nil, err) {
-		w.handlers[kind], w.versions[kind], w.checkable[kind] = h, version, checkable
+		w.handlers[kind], w.versions[kind], w.checkable[kind] = h, version, o.checkable
 	}
 }
 

@@ -31,6 +31,7 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 		go w.runInSlot(ctx, writeCtx, table, job, done)
 	}
 	table.Release = func(jobs []slots.Job) { working.Go(func() { w.releaseUnstarted(writeCtx, c, jobs) }) }
+	table.Go = working.Go
 	context.AfterFunc(ctx, table.Close)
 
 	claimers := table.Pollers()

@@ -17,7 +17,7 @@ import (
 // instead of the clock. I/O and random numbers belong in steps, and a step makes no calls.
 //
 // No call returns [ErrWaiting]. When the job is suspended or the attempt ends, each branch exits as with
-// [runtime.Goexit], and the calls in its deferred functions do nothing.
+// [runtime.Goexit], and the calls in its deferred functions do nothing. See also [KeepInMemory].
 //
 // A call whose context is canceled is given up, and returns an error that matches [context.Canceled]. The
 // workflow's own context is canceled with the job, and when fn returns. To clean up after that, make
@@ -26,9 +26,9 @@ import (
 // The version is 1 unless [HandlerVersion] sets it. A kind can also have a plain handler, which then gets
 // only the jobs that it has started, and those with [Once].
 func HandleWorkflow[In, Out any](w *Worker, kind string, fn func(ctx context.Context, run *Run, in In) (Out, error), opts ...HandlerOption) {
-	version, _, err := declaredOptions(kind, opts)
+	version, o, err := declaredOptions(kind, opts)
 	main := func(ctx context.Context, run *Run, text registry.JSON) (any, error) {
-		in, err := decodeInput[In](&run.attempt, bytes.Clone(text))
+		in, err := decodeInput[In](run.current(), bytes.Clone(text))
 		if err != nil {
 			return nil, err
 		}
@@ -37,9 +37,18 @@ func HandleWorkflow[In, Out any](w *Worker, kind string, fn func(ctx context.Con
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mayRegister(kind, fn != nil, w.workflows[kind] != nil, err) {
-		w.workflows[kind] = &workflowHandler{main: main, version: max(1, version)}
+		w.workflows[kind] = &workflowHandler{main: main, version: max(1, version), keeps: o.keeps}
 	}
 }
+
+// KeepInMemory keeps a suspended workflow in its worker for up to a minute, so that the next attempt there
+// resumes it instead of replaying it. Use it for large maps and long loops. Such a workflow must not hold a
+// lock, a fencing token or a resource of [Middleware] across a wait.
+//
+// Its [Run] and the values of its context are always those of the current attempt. Its branches exit, and
+// their deferred functions run, only when the worker drops it. [WithJournalCache] limits the memory, but
+// does not count local variables. Package worktest and the deploy check ignore the option.
+func KeepInMemory() HandlerOption { return func(o *handlerOptions) { o.keeps = true } }
 
 // Go starts a branch of a workflow, and returns a future for its result. Branches run one at a time, each
 // until it waits for a call, so they share variables without locks. Their steps run in parallel.
@@ -95,7 +104,7 @@ func (r *Run) Now() time.Time {
 	if h == nil || h.loop == nil {
 		panic("Run.Now needs work.HandleWorkflow: in a plain handler, read the clock in a step")
 	}
-	return timeOf(h.loop.Workflow().NowMs())
+	return timeOf(h.current().loop.Workflow().NowMs())
 }
 
 // StepInput records a hash of the values that a step's function has captured. A replay of a workflow that

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
@@ -19,6 +20,7 @@ const workflowLanguage = "go"
 type workflowHandler struct {
 	main    func(ctx context.Context, run *Run, input registry.JSON) (any, error)
 	version uint32
+	keeps   bool
 }
 
 func (h *workflowHost) runHandler(output *registry.ProcessAwaitOutput, err *error) {
@@ -35,6 +37,7 @@ func (h *workflowHost) runWorkflow() (output registry.ProcessAwaitOutput, err er
 			err = panicError(panicked)
 		}
 		h.finish(err)
+		h.keep()
 		h.reportReplay(err)
 	}()
 	if err := h.begin(); err != nil {
@@ -60,13 +63,21 @@ func (h *workflowHost) runLoop(ctx context.Context) error {
 	if !h.hasRun {
 		h.hasRun = true
 		h.loop.Verifies = jobs.Verifies(ctx)
+		h.loop.Keeps = h.loop.Keeps && !h.loop.Verifies // tests replay, so that they find nondeterminism
 		defer h.haltWith(ctx)()
 		if ctx.Done() != h.ctx.Done() { // middleware may have detached it from the lease
 			defer h.haltWith(h.ctx)()
 		}
 		h.ending, h.halted = h.loop.Run(ctx)
-		if h.halted = handlerError(h.halted); h.halted != nil {
+		h.halted = handlerError(h.halted)
+		if h.loop.NeedsReplay(h.halted) {
+			h.Log(errNeedsReplay.Error(), h.halted)
+			h.halted = errNeedsReplay
+		}
+		if h.halted != nil {
 			h.ending = workflow.Ending{}
+		} else {
+			h.warnOfReplays()
 		}
 	}
 	return cmp.Or(h.halted, h.interruption(), h.ending.Err)
@@ -92,7 +103,6 @@ func (h *workflowHost) interruption() error {
 // begin reads the input and the journal, and creates the loop.
 func (h *workflowHost) begin() error {
 	a, j := h.attempt, &h.attempt.Journal
-	handler := a.worker.workflows[a.Kind()]
 	h.textSources = make(map[registry.StreamText]bool)
 	h.call = h.newCall()
 	h.submitEnds = make(map[string]submitEnds)
@@ -102,27 +112,45 @@ func (h *workflowHost) begin() error {
 	if jobs.AtMostOnce(&a.Process) {
 		return Fail(FailureInvalidStep, errors.New("an at-most-once job cannot run as a workflow: register a plain handler for its kind, or use work.StepOnce"))
 	}
-	var input registry.JSON
+	j.Resumes = h.definition.keeps
 	err := h.call.read(h.ctx, 1)
-	if err == nil {
-		j.Unlocked(func() { input, err = a.InputOf(&a.Process) })
+	resumed := j.Resumed
+	j.Resumes, j.Resumed = false, nil
+	if err == nil && resumed == nil {
+		j.Unlocked(func() { h.input, err = a.InputOf(&a.Process) })
 	}
 	if err != nil {
 		return err
 	}
 	h.startReplay()
 	h.seen = j.Read
-	loop := workflow.NewAttempt(h, workflow.Config{
-		Job: &a.Process, Lease: &a.Granted, Journal: h.replay, Inherited: j.Inherited,
-		Main:    func(ctx context.Context) (any, error) { return handler.main(ctx, a.public, input) },
-		Version: handler.version, CancelCause: ErrCancelRequested, Grace: a.worker.stopTimeout,
-		OnlyReplays: a.OnlyReplays,
-	})
+	loop, run := h.newLoop(resumed)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	h.loop = loop
+	h.loop, h.run = loop, run
+	run.latest.Store(a)
 	h.deliverCause()
 	return nil
+}
+
+// newLoop also returns the Run for the workflow's function. resumed is nil for a replay.
+func (h *workflowHost) newLoop(resumed *leasing.Kept) (*workflow.Attempt, *Run) {
+	a, j, handler := h.attempt, &h.attempt.Journal, h.definition
+	config := workflow.Config{
+		Job: &a.Process, Lease: &a.Granted, Journal: h.replay, Inherited: j.Inherited,
+		Main:    func(ctx context.Context) (any, error) { return handler.main(ctx, h.run, h.input) },
+		Version: handler.version, CancelCause: ErrCancelRequested, Grace: a.worker.stopTimeout,
+		OnlyReplays: a.OnlyReplays, Keeps: handler.keeps && j.Origin != nil,
+	}
+	switch {
+	case resumed != nil:
+		kept := resumed.Workflow.(keptWorkflow)
+		h.input, h.replay, config.Journal = kept.input, kept.Journal, kept.Journal
+		return kept.Resume(h, config, resumed.Recent), kept.run
+	case config.Keeps: // hooks and middleware may use this attempt's Run while the next one runs
+		return workflow.NewAttempt(h, config), &Run{attempt: attempt{engine: h}}
+	}
+	return workflow.NewAttempt(h, config), a.public
 }
 
 // deliverCause ends the attempt, except after a request to cancel the job, which is an input.
@@ -217,9 +245,8 @@ func (h *workflowHost) activity() activity {
 
 func (h *workflowHost) declaresVersion() bool { return true }
 
-// A workflow has no trace to load, and none of its code outlives a suspension.
+// A workflow has no trace to load, and none of its code runs during a suspension.
 
-func (h *workflowHost) afterFirstRead()                           {}
-func (h *workflowHost) runsOn() bool                              { return false }
-func (h *workflowHost) noteRunningOn(<-chan struct{})             {}
-func (h *workflowHost) followSuspension(context.Context, Outcome) {}
+func (h *workflowHost) afterFirstRead()               {}
+func (h *workflowHost) runsOn() bool                  { return false }
+func (h *workflowHost) noteRunningOn(<-chan struct{}) {}

@@ -22,7 +22,7 @@ import (
 
 // enterWorkflow begins a call. After an error, the attempt ends.
 func (h *workflowHost) enterWorkflow(ctx context.Context) (*workflow.Workflow, error) {
-	w := h.loop.Workflow()
+	w := h.current().loop.Workflow()
 	return w, w.Enter(ctx)
 }
 
@@ -30,11 +30,12 @@ func (h *workflowHost) cancelReason() *string {
 	if h.loop == nil { // the hooks of an attempt come first
 		return h.attempt.stopRequests().Cancel
 	}
-	return h.loop.Workflow().CancelReason()
+	return h.current().loop.Workflow().CancelReason()
 }
 
 // check ends the attempt and the calling branch if f returns an error.
 func (h *workflowHost) check(f func(c *baseCall) error) {
+	h = h.current()
 	if err := h.locked(f); err != nil {
 		h.loop.Workflow().Fail(err)
 	}
@@ -107,6 +108,7 @@ func (h *workflowHost) startWait(ctx context.Context, name string, start *journa
 // acceptor returns the check for the signals of a wait, or for the answers to a question.
 func (h *workflowHost) acceptor(t reflect.Type, made *workflow.Call, answers *answerCheck) func(*journal.Entry) error {
 	return func(offer *journal.Entry) error {
+		h := h.current()
 		_, err := h.call.decode(t, offer.Sent())
 		if err == nil && answers != nil {
 			err = h.locked(func(c *baseCall) error { return answers.check(c, made.Path, offer) })
@@ -133,6 +135,7 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 	made := &workflow.Call{Kind: journal.KindQuestion, Path: scopeOf(ctx).path.Child(name), Prompt: stored}
 	made.Accept = h.acceptor(answers.typ, made, &answers)
 	made.NewRun = func(execution *workflow.Execution) workflow.StepRun {
+		h := h.current()
 		latest := h.loop.Journal.LastRound(made.Path)
 		var previous round
 		if sent := h.loop.Journal.Outcome(made.Path.Child(rules.SendStep(latest.N - 1))); sent != nil {
@@ -156,10 +159,11 @@ func (h *workflowHost) spawn(ctx context.Context, name, kind string, input any, 
 	if err != nil {
 		return future{err: err}
 	}
-	child, err := h.attempt.newChild(kind, input, opts)
+	child, err := h.current().attempt.newChild(kind, input, opts)
 	rejectIf(w, name, err)
 	made := &workflow.Call{Kind: journal.KindSpawn, Path: scopeOf(ctx).path.Child(name), Digest: workflow.Digest(child.Input.Metadata)}
 	f := h.callFuture(made, delivered(t))
+	h = h.current()
 	var start *journal.Entry
 	if w.Make(ctx, made) {
 		altered := h.attempt.alterationOfChild(kind, input)
@@ -208,6 +212,7 @@ func (h *workflowHost) continueAsNew(ctx context.Context, input registry.JSON, a
 	if err != nil {
 		return err
 	}
+	h = h.current()
 	if err := h.locked(func(*baseCall) error { return h.tolerate("the next input", altered) }); err != nil {
 		w.Fail(Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err)))
 	}
@@ -219,6 +224,7 @@ func (h *workflowHost) shouldContinueAsNew(ctx context.Context, name string) (bo
 }
 
 func (h *workflowHost) journalIsLong(context.Context) (bool, error) {
+	h = h.current()
 	h.attempt.Journal.Lock()
 	defer h.attempt.Journal.Unlock()
 	return h.loop.Journal.Long(), nil

@@ -39,6 +39,11 @@ func (h *workflowHost) await(ctx context.Context, f *future) (any, error) {
 	return wait.value()
 }
 
+func (h *workflowHost) owns(f *future) bool {
+	creator, ok := f.engine.(*workflowHost)
+	return ok && creator.run == h.run
+}
+
 // enterGroup begins a call that has some futures as its members.
 func (h *workflowHost) enterGroup(ctx context.Context, futures []*future) (*workflow.Workflow, []*workflow.Future, error) {
 	w, err := h.enterWorkflow(ctx)
@@ -48,7 +53,7 @@ func (h *workflowHost) enterGroup(ctx context.Context, futures []*future) (*work
 	members := make([]*workflow.Future, len(futures))
 	for i, f := range futures {
 		switch {
-		case f == nil || f.engine != h && !f.empty:
+		case f == nil || !h.owns(f) && !f.empty:
 			w.Fail(Fail(FailureInvalidStep, fmt.Errorf("future %d at %s is nil, or belongs to another job", i, workflow.CallerLine())))
 		case f.empty:
 			members[i] = w.Join(nil, false)

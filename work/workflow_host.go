@@ -18,6 +18,10 @@ import (
 // as the loop's [workflow.Host] it gives that the journal, values, permits and steps.
 type workflowHost struct {
 	handlerRun
+	definition *workflowHandler
+	// run and input are those of the workflow's function.
+	run   *Run
+	input registry.JSON
 	// loop chooses, stores and delivers the workflow's inputs. It is nil until the journal has been read.
 	// The journal's lock and the attempt's are both held to set it.
 	loop *workflow.Attempt
@@ -128,7 +132,7 @@ func (h *workflowHost) writeError(c *baseCall, writes []journal.Write, err error
 	return c.writeError(writes[0].Entry, err)
 }
 
-func (h *workflowHost) Refresh(children []string) (finished map[string]*jobs.FinishedChild, nowMs uint64, err error) {
+func (h *workflowHost) Refresh(children []string, all bool) (finished map[string]*jobs.FinishedChild, nowMs uint64, err error) {
 	j := &h.attempt.Journal
 	err = h.locked(func(c *baseCall) error {
 		beforeMs := j.NowMs()
@@ -136,9 +140,18 @@ func (h *workflowHost) Refresh(children []string) (finished map[string]*jobs.Fin
 			return err
 		}
 		nowMs, h.seen = max(beforeMs, j.ClockMs), j.Read
-		return h.attempt.readChildren(h.ctx, children)
+		return handlerError(h.attempt.LookUpChildren(h.ctx, children, all))
 	})
 	return j.Children.Finished, nowMs, err
+}
+
+func (h *workflowHost) NewlyFinished() []string {
+	j := &h.attempt.Journal
+	j.Lock()
+	defer j.Unlock()
+	found := j.Children.Found
+	j.Children.Found = nil
+	return found
 }
 
 func (h *workflowHost) ValueOf(outcome *journal.Entry) (value registry.JSON, err error) {
@@ -233,6 +246,7 @@ func (h *workflowHost) rejectInStep(ctx context.Context) error {
 
 // requirePlainJob ends the attempt because of a call that only plain handlers have.
 func (h *workflowHost) requirePlainJob(ctx context.Context) error {
+	h = h.current()
 	h.attempt.Journal.Lock()
 	defer h.attempt.Journal.Unlock()
 	err := Code(FailureNotDeterministic, fmt.Errorf("a workflow cannot make the call at %s: "+

@@ -16,7 +16,9 @@ import (
 // This file drops the text and the log lines that a replay of a workflow would repeat. Spec 17.6.
 
 // silent reports whether the caller is a branch that is being replayed, or has been dropped.
-func (h *workflowHost) silent() bool { return workflow.InBranch() && h.loop.Workflow().Replaying() }
+func (h *workflowHost) silent() bool {
+	return workflow.InBranch() && h.current().loop.Workflow().Replaying()
+}
 
 func (h *workflowHost) replaying(context.Context) bool { return h.silent() }
 
@@ -24,7 +26,7 @@ func (h *workflowHost) defersProgress(value registry.JSON) bool {
 	if !workflow.InBranch() {
 		return false
 	}
-	h.loop.Workflow().SetProgress(value)
+	h.current().loop.Workflow().SetProgress(value)
 	return true
 }
 
@@ -43,7 +45,7 @@ type turnWriter struct {
 }
 
 func (t *turnWriter) Write(p []byte) (int, error) {
-	h := t.host
+	h := t.host.current()
 	misuse := rules.ValidateStreamName(t.name)
 	source := fmt.Sprint("work.attempt/", h.attempt.Number)
 	switch {

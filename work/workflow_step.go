@@ -21,7 +21,7 @@ func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
 		return nil, err
 	}
 	rejectIf(w, step.name, step.invalid)
-	o := h.optionsOf(step)
+	o := h.current().optionsOf(step)
 	made := &workflow.Call{Kind: journal.KindResult, Path: scopeOf(ctx).path.Child(step.name), Permit: o.permit, Transactional: o.Database != nil}
 	if o.input != nil {
 		text, err := encode("input", o.input)
@@ -30,7 +30,7 @@ func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
 	}
 	fn := step.run
 	made.NewRun = func(execution *workflow.Execution) workflow.StepRun {
-		return h.newStep(execution, fn, o)
+		return h.current().newStep(execution, fn, o)
 	}
 	w.Make(ctx, made)
 	w.AwaitStep(made)

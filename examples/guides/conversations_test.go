@@ -39,7 +39,7 @@ func TestConversations(t *testing.T) {
 					return nil, work.ContinueAsNew(ctx, run, history)
 				}
 			}
-		})
+		}, work.KeepInMemory())
 		// endregion
 	}
 	worktest.Run(t, setup, func(t *testing.T, r work.Registry) {

@@ -55,27 +55,28 @@ func TestSteps_ReplaySkipsTheCharge(t *testing.T) {
 }
 
 func TestSteps_LoopGetsEverySignal(t *testing.T) {
-	cart := func(ctx context.Context, run *work.Run, items []string) ([]string, error) {
+	setup := func(w *work.Worker) {
 		// region cart
-		for turn := 0; ; turn++ {
-			ctx := work.Scope(ctx, fmt.Sprint("turn ", turn))
-			add := work.OnSignal[string](ctx, run, "add")
-			checkout := work.OnSignal[bool](ctx, run, "checkout")
-			if next, err := work.Select(ctx, add, checkout); err != nil || next == checkout {
-				return items, err
+		work.HandleWorkflow(w, "shopping-cart", func(ctx context.Context, run *work.Run, items []string) ([]string, error) {
+			for turn := 0; ; turn++ {
+				ctx := work.Scope(ctx, fmt.Sprint("turn ", turn))
+				add := work.OnSignal[string](ctx, run, "add")
+				checkout := work.OnSignal[bool](ctx, run, "checkout")
+				if next, err := work.Select(ctx, add, checkout); err != nil || next == checkout {
+					return items, err
+				}
+				item, err := add.Await(ctx)
+				if err != nil {
+					return nil, err
+				}
+				items = append(items, item)
 			}
-			item, err := add.Await(ctx)
-			if err != nil {
-				return nil, err
-			}
-			items = append(items, item)
-		}
+		}, work.KeepInMemory())
 		// endregion
 	}
-	setup := func(w *work.Worker) { work.HandleWorkflow(w, "cart", cart) }
 	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
 		ctx := t.Context()
-		job := must(work.Submit(ctx, c, "cart", []string{}))
+		job := must(work.Submit(ctx, c, "shopping-cart", []string{}))
 		check(t, work.Signal(ctx, c, job.ID, "add", "tea"))
 		check(t, work.Signal(ctx, c, job.ID, "add", "jam"))
 		check(t, work.Signal(ctx, c, job.ID, "checkout", true))

@@ -62,6 +62,23 @@ func TestWorkflows_Trip(t *testing.T) {
 	})
 }
 
+func TestWorkflows_Long(t *testing.T) {
+	setup := func(w *work.Worker) {
+		work.Handle(w, "resize", func(_ context.Context, _ *work.Run, photo string) (string, error) { return "small " + photo, nil })
+		// region long
+		work.HandleWorkflow(w, "album", func(ctx context.Context, run *work.Run, photos []string) ([]string, error) {
+			return work.Map(ctx, run, "photos", photos, 10, func(ctx context.Context, photo string) (string, error) {
+				return work.Spawn[string](ctx, run, "resize", "resize", photo).Await(ctx)
+			})
+		}, work.KeepInMemory())
+		// endregion
+	}
+	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
+		job := must(work.Submit(t.Context(), c, "album", []string{"a.jpg", "b.jpg"}))
+		wantResult(t, c, job, []string{"small a.jpg", "small b.jpg"})
+	})
+}
+
 func TestWorkflows_Map(t *testing.T) {
 	var invitations atomic.Int32
 	sendInvitation := func(context.Context, string) (any, error) { return invitations.Add(1), nil }

@@ -9,6 +9,9 @@ import (
 // Cache maps keys to values whose sizes add up to no more than its limit. It is safe for concurrent
 // use, but does not guard the values: a caller that changes one uses [Cache.Take] and [Cache.Put].
 type Cache[K comparable, V any] struct {
+	// Evicted, if set before the first use, gets each value that [Cache.Put] overwrites or that makes room
+	// for another. It must not use the cache.
+	Evicted  func(V)
 	maxBytes int
 
 	mu    sync.Mutex
@@ -56,17 +59,35 @@ func (c *Cache[K, V]) Take(key K) (value V, ok bool) {
 // and the value occupy, and counts as at least 1. A value that exceeds the limit by itself is not
 // stored, and evicts only the key's previous value.
 func (c *Cache[K, V]) Put(key K, value V, bytes int) {
-	bytes = max(bytes, 1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if previous, ok := c.byKey[key]; ok {
-		c.remove(previous)
+		c.evict(previous)
 	}
+	c.add(key, value, bytes)
+}
+
+// Replace is like [Cache.Put] if the key still has the old value, which must be comparable, and the new
+// one fits. Otherwise it changes nothing, and returns false.
+func (c *Cache[K, V]) Replace(key K, old, value V, bytes int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	element, ok := c.byKey[key]
+	if !ok || any(element.Value.(*item[K, V]).value) != any(old) || bytes > c.maxBytes {
+		return false
+	}
+	c.remove(element)
+	c.add(key, value, bytes)
+	return true
+}
+
+func (c *Cache[K, V]) add(key K, value V, bytes int) {
+	bytes = max(bytes, 1)
 	if bytes > c.maxBytes {
 		return
 	}
 	for c.bytes > c.maxBytes-bytes {
-		c.remove(c.byUse.Back())
+		c.evict(c.byUse.Back())
 	}
 	c.byKey[key] = c.byUse.PushFront(&item[K, V]{key, value, bytes})
 	c.bytes += bytes
@@ -86,6 +107,13 @@ func (c *Cache[K, V]) Bytes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.bytes
+}
+
+func (c *Cache[K, V]) evict(element *list.Element) {
+	value := c.remove(element)
+	if c.Evicted != nil {
+		c.Evicted(value)
+	}
 }
 
 func (c *Cache[K, V]) remove(element *list.Element) V {

@@ -18,6 +18,9 @@ func TestCache(t *testing.T) {
 		{"a put replaces", func(c *cache) { c.Put("b", 0, 4) }, "abc", 10},
 		{"too large a value only removes its predecessor", func(c *cache) { c.Put("b", 0, 11) }, "ac", 6},
 		{"no value is free", func(c *cache) { c.Put("d", 0, 0) }, "abcd", 10},
+		{"replace makes room", func(c *cache) { c.Replace("a", 0, 1, 5) }, "ac", 8},
+		{"replace needs the old value", func(c *cache) { c.Replace("a", 1, 2, 5); c.Replace("d", 0, 1, 1) }, "abc", 9},
+		{"too large a replacement changes nothing", func(c *cache) { c.Replace("a", 0, 1, 11) }, "abc", 9},
 		{"take removes", func(c *cache) { c.Take("b"); c.Take("d") }, "ac", 6},
 		{"usable after clear", func(c *cache) { c.Clear(); c.Put("d", 0, 10) }, "d", 10},
 	} {

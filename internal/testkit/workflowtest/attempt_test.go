@@ -17,7 +17,7 @@ const hungAfter = 10 * time.Second
 
 var risks = map[string]float64{"step": 0, firstKind: 0, "risky": 1, "sql": 0.3, "once": 0.3, "limited": 0.3, "question": 0.3}
 
-// attempt is the [World] of one attempt, and checks what has to hold at each of its moments.
+// attempt checks what has to hold at each moment of one attempt.
 type attempt struct {
 	*worker
 	run   *work.Run
@@ -62,6 +62,7 @@ func (a *attempt) end(outcome work.Outcome, code string, err error) {
 	a.whileAlive(func() {
 		a.counts["attempt "+string(outcome)]++
 		a.expect(outcome != work.OutcomeRetried && code != work.FailureInvalidStep, "an attempt failed", code, err)
+		a.expect(err == nil || !strings.Contains(err.Error(), "differs from its journal"), "catching up has failed", err)
 		for problem, path := range a.leftovers {
 			a.expect(outcome == work.OutcomeLost || outcome == work.OutcomeReleased, problem, path)
 		}

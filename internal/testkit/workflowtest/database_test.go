@@ -21,9 +21,9 @@ type row struct {
 // database takes the place of package worksql and PostgreSQL. Its commits can be slow, lost or unconfirmed.
 type database struct{ *worker }
 
-func (a *attempt) SQLStep(ctx context.Context, name string, call Call, opts []work.StepOption) (int64, error) {
-	opts = append(opts, jobs.SQLOption[work.StepOption](func(o *jobs.SQLOptions) { o.Database = database{a.worker} }))
-	return work.Do(ctx, a.run, name, func(ctx context.Context) (int64, error) { return a.Act(ctx, call) }, opts...)
+func (e *execution) SQLStep(ctx context.Context, name string, call Call, opts []work.StepOption) (int64, error) {
+	opts = append(opts, jobs.SQLOption[work.StepOption](func(o *jobs.SQLOptions) { o.Database = database{attemptOf(ctx).worker} }))
+	return work.Do(ctx, e.run, name, func(ctx context.Context) (int64, error) { return e.Act(ctx, call) }, opts...)
 }
 
 func (d database) lock(ctx context.Context, step registry.StoredStep) (r *row, _ error) {

@@ -19,6 +19,8 @@ type selection struct {
 	first, count, stride, mixes int
 	// reruns makes each program follow a handled failure, which the operator repairs with --rerun.
 	reruns bool
+	// keeps starts up to three workers, most of which keep the workflow in memory.
+	keeps bool
 }
 
 func selected(t *testing.T) selection {
@@ -78,6 +80,17 @@ func TestGeneratedWorkflows_Rerun(t *testing.T) {
 		s.stride = 0 // most points precede the repair, and the other test crashes those
 	}
 	s.run(t, []string{"continue with a rerun", "rerun failure", "rerun result", "rerun interrupted", "kept gave_up", "kept failed", "continue 2"})
+}
+
+func TestGeneratedWorkflows_KeptInMemory(t *testing.T) {
+	s := selected(t)
+	s.keeps = true
+	if os.Getenv(seedsVariable) == "" {
+		s.stride = 0 // a crash leaves nothing in memory
+	}
+	s.run(t, []string{"resumed", "resumed after another worker", "continue plain", "continue 2"})
+	s.reruns, s.mixes = true, 1
+	s.run(t, []string{"resumed", "continue with a rerun"})
 }
 
 func (s selection) run(t *testing.T, coverage []string) {

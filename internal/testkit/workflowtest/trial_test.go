@@ -41,12 +41,14 @@ type trial struct {
 	program    Program
 	plan       plan
 	reruns     bool
+	keeps      bool
 	registry   *memory.Registry
 	generation int
 	lastValue  atomic.Int64
 	goroutines sync.WaitGroup
-	// serving is done when the workers of the generation have to stop.
-	serving context.Context
+	// serving is done when the workers have to stop.
+	serving     context.Context
+	stopServing context.CancelFunc
 
 	// The oracle's lock guards the rest.
 	points  int
@@ -59,7 +61,7 @@ func (s selection) play(t *testing.T, seed uint64, faults plan, seen counts) (po
 	if seed%4 == 0 {
 		depth = 3
 	}
-	r := &trial{oracle: newOracle(seen), seed: seed, program: Generate(seed, depth), plan: faults, randoms: make(map[string]*rand.Rand)}
+	r := &trial{oracle: newOracle(seen), seed: seed, program: Generate(seed, depth), plan: faults, keeps: s.keeps, randoms: make(map[string]*rand.Rand)}
 	if s.reruns {
 		r.reruns = true
 		r.program.Shares = false // a shared counter would give the kept results to other calls
@@ -110,14 +112,17 @@ func (r *trial) drive(ctx context.Context) {
 	r.check(r.registry.SetLimit(ctx, registry.LimitTarget{Key: LimitKey}, registry.Limit{Running: new(uint64(1))}))
 	_, err := work.Submit(ctx, r.registry, jobKind, 0, append(Retries(), work.ID(jobID))...)
 	r.check(err)
+	defer r.stopWorkers()
 	for {
 		r.runGeneration(ctx)
 		isLast := r.state() == registry.StateCompleted || r.generation == len(failureRates)-1
 		if r.problem != "" || isLast || r.hasHadItsOnlyFault() || !r.repair(ctx) {
 			return
 		}
-		r.generation++
-		r.counts[fmt.Sprint("continue ", r.generation)]++
+		r.locked(func() {
+			r.generation++
+			r.counts[fmt.Sprint("continue ", r.generation)]++
+		})
 	}
 }
 
@@ -141,11 +146,11 @@ func (r *trial) hasHadItsOnlyFault() bool {
 	return false
 }
 
-// runGeneration acts as the job's clients until the job has ended, and then lets a week pass.
+// runGeneration acts as the job's clients until the job has ended, and then lets time pass.
 func (r *trial) runGeneration(ctx context.Context) {
-	var stop context.CancelFunc
-	r.serving, stop = context.WithCancel(ctx)
-	r.startWorker()
+	if r.generation == 0 || !r.keeps {
+		r.startWorkers(ctx)
+	}
 	if r.chance("cancel", 0.25) {
 		r.goroutines.Go(func() {
 			time.Sleep(r.delay("cancel", 1, 15, 30, 60, 150, 400, 900))
@@ -153,13 +158,36 @@ func (r *trial) runGeneration(ctx context.Context) {
 		})
 	}
 	for began := time.Now(); !r.isOver(time.Since(began)); {
+		if r.keeps {
+			r.disturb(ctx)
+		}
 		r.sendInputs(ctx)
 		time.Sleep(r.delay("inputs", 23, 97, 310, 900))
 	}
-	stop()
-	r.goroutines.Wait()
-	time.Sleep(week)
+	if r.keeps { // the repair has to find workflows of this generation in memory
+		time.Sleep(30 * time.Second)
+		synctest.Wait()
+	} else {
+		r.stopWorkers()
+		time.Sleep(week)
+	}
 	r.locked(r.jobEnds)
+}
+
+func (r *trial) startWorkers(ctx context.Context) {
+	r.serving, r.stopServing = context.WithCancel(ctx)
+	count := 1
+	if r.keeps {
+		count += r.draw("workers", 3)
+	}
+	for range count {
+		r.startWorker()
+	}
+}
+
+func (r *trial) stopWorkers() {
+	r.stopServing()
+	r.goroutines.Wait()
 }
 
 func (r *trial) cancel() {

@@ -43,6 +43,8 @@ type worker struct {
 	alive      context.Context
 	kill, stop context.CancelFunc
 	healsAtMs  atomic.Int64
+	// The oracle's lock guards executions.
+	executions []*execution
 }
 
 func (r *trial) startWorker() {
@@ -57,15 +59,22 @@ func (r *trial) startWorker() {
 	})
 	actual := work.NewWorker(&view, work.WithWorkerID(fmt.Sprint("worker-", r.lastValue.Add(1))), work.WithConcurrency(4),
 		work.WithLeaseTTL(w.leaseTTL), work.WithDrainTimeout(r.delay("drain", 0, 0, 500)), work.WithSweepInterval(time.Hour),
-		work.WithLogger(slog.New(slog.DiscardHandler)), work.WithMiddleware(w.supervise))
+		work.WithLogger(slog.New(slog.DiscardHandler)), work.WithMiddleware(w.supervise), work.WithJournalCache(cacheBytes))
+	var options []work.HandlerOption
+	if r.keeps && r.chance("keeps", 0.8) { // the oracle compares the others' replays with the workflows in memory
+		options = append(options, work.KeepInMemory())
+	}
 	work.HandleWorkflow(actual, jobKind, func(ctx context.Context, run *work.Run, _ int) ([]int64, error) {
-		a := attemptOf(ctx)
-		a.replays++
-		if r.reruns {
-			return r.runAfterFirstStep(ctx, run, a)
+		world := w.beginExecution(ctx, run)
+		if r.keeps && r.seed%2 == 1 {
+			widen(ctx, run)
 		}
-		return r.program.Run(ctx, run, a)
-	})
+		if r.reruns {
+			return r.runAfterFirstStep(ctx, run, world)
+		}
+		return r.program.Run(ctx, run, world)
+	}, options...)
+	work.HandleWorkflow(actual, crowdKind, crowd, options...)
 	work.Handle(actual, ChildKind, r.runChild)
 	r.goroutines.Go(func() {
 		if err := actual.Run(ctx); !w.crashed() {
@@ -115,6 +124,7 @@ func (w *worker) faultAt(point string) (f fault) {
 func (w *worker) whileAlive(f func()) {
 	w.locked(func() {
 		if !w.crashed() {
+			w.followExecutions()
 			f()
 		}
 	})

@@ -17,6 +17,8 @@ import (
 // ChildCache is what an attempt knows of the job's children. The journal's lock guards it.
 type ChildCache struct {
 	Finished map[string]*jobs.FinishedChild
+	// Found gets the ID of each child that a read adds to Finished.
+	Found []string
 	// spawned counts the children, and detached has the IDs of those that are.
 	spawned  int
 	detached map[string]bool
@@ -34,6 +36,11 @@ const (
 	recordsPerRead = 10
 )
 
+// forNewAttempt leaves out the finished children, since those that have failed may be continued.
+func (c *ChildCache) forNewAttempt() ChildCache {
+	return ChildCache{Finished: make(map[string]*jobs.FinishedChild), spawned: c.spawned, detached: c.detached, log: c.log}
+}
+
 func (c *ChildCache) noteSpawn(spawn *journal.Entry) {
 	c.spawned++
 	if !spawn.Detached {
@@ -45,9 +52,10 @@ func (c *ChildCache) noteSpawn(spawn *journal.Entry) {
 	c.detached[spawn.Child] = true
 }
 
-// LookUpChildren looks up those of the children that are not known to have finished.
-func (a *Attempt) LookUpChildren(ctx context.Context, ids []string) (err error) {
-	if len(ids) == 0 {
+// LookUpChildren looks up those of the children that are not known to have finished. With all, it also
+// finds the others that have finished since the last list.
+func (a *Attempt) LookUpChildren(ctx context.Context, ids []string, all bool) (err error) {
+	if len(ids) == 0 && !all {
 		return nil
 	}
 	cache := &a.Journal.Children
@@ -55,11 +63,11 @@ func (a *Attempt) LookUpChildren(ctx context.Context, ids []string) (err error) 
 		cache.log = a.Shared.Journals.childLogOf(a.Process.ID, a.Journal.Origin)
 	}
 	read := cache.log.plan(ids, cache.Finished, cache.detached)
-	if len(read.unknown) == 0 {
+	if len(read.unknown) == 0 && !all {
 		return nil
 	}
 	// A replay that passes many single waits lists the children once.
-	list := len(read.unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
+	list := all || len(read.unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
 	maxGets := max(maxSingleReads, cache.spawned/recordsPerRead)
 	var found foundChildren
 	ctx = a.WhileLeased(ctx)
@@ -79,7 +87,12 @@ func (a *Attempt) LookUpChildren(ctx context.Context, ids []string) (err error) 
 		return err
 	}
 	cache.gets, cache.listed = cache.gets+len(read.unknown), cache.listed || list
-	maps.Copy(cache.Finished, found.finished)
+	for id, child := range found.finished {
+		if cache.Finished[id] == nil {
+			cache.Found = append(cache.Found, id)
+		}
+		cache.Finished[id] = child
+	}
 	cache.log.add(found.finished, cache.detached, found.untilMs)
 	a.Shared.Journals.keepChildLog(a.Process.ID, cache.log)
 	return nil

@@ -16,34 +16,51 @@ type Journal struct {
 	// during I/O, sleeps and step functions, so the methods below expect it to be held.
 	journalLock
 
-	// Entries is nil until the first call, because most jobs have no steps.
-	Entries *journal.Journal
-	// bytes is the size of their values.
-	bytes int
+	contents
 	// Origin is that of the first read, or nil if later attempts cannot use what this one learns.
 	Origin *logOrigin
-	// All events up to the sequence Read are known, and those up to Inherited come from earlier
-	// attempts. ahead has this attempt's own events beyond Read.
-	Read, Inherited uint64
-	ahead           map[uint64]bool
+	// cached is what the first read has offered to the cache, or nil.
+	cached *journalPrefix
+	// Resumes lets the first read set Resumed. The caller then has to run or close that workflow.
+	Resumes bool
+	Resumed *Kept
+	// The events up to the sequence Inherited come from earlier attempts.
+	Inherited uint64
 	// Reads counts the reads that have started, and LastRead is the number of the latest that
 	// succeeded.
 	Reads, LastRead uint64
 	ReadAt          time.Time
 	writes          int
 	// reading admits one reader at a time. Unlike a mutex, a channel lets the fake clock of testing/synctest advance.
-	reading  chan struct{}
-	Children ChildCache
+	reading chan struct{}
 
 	// ClockMs is the latest known time on the cluster's clock, learned at clockAt.
 	ClockMs uint64
 	clockAt time.Time
 	// Progressed is set once the attempt has recorded an entry or passed a wait that has none.
 	Progressed bool
-	// Reshaped lists the steps of an earlier generation that have fields which the handler lacks.
-	Reshaped []string
 	// warnings counts those of each code.
 	warnings map[string]int
+}
+
+// contents is the part of a [Journal] that a kept workflow takes to its next attempt.
+type contents struct {
+	// Entries is nil until the first call, because most jobs have no steps.
+	Entries *journal.Journal
+	// bytes is the size of their values.
+	bytes int
+	// written has this attempt's own entries, if the journal has an Origin.
+	written []*journal.Entry
+	// All events up to the sequence Read are known. ahead has this attempt's own events beyond that.
+	Read     uint64
+	ahead    map[uint64]bool
+	Children ChildCache
+	// Reshaped lists the steps of an earlier generation that have fields which the handler lacks.
+	Reshaped []string
+}
+
+func newContents() contents {
+	return contents{Entries: journal.New(), ahead: make(map[uint64]bool), Children: new(ChildCache).forNewAttempt()}
 }
 
 // Unlocked runs f without the lock.
@@ -83,9 +100,8 @@ func (j *Journal) Stale() bool { return len(j.ahead) > 0 && j.writes == 0 }
 func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 	j := &a.Journal
 	if j.Entries == nil {
-		j.Entries, j.ahead = journal.New(), make(map[uint64]bool)
+		j.contents = newContents()
 		j.reading = make(chan struct{}, 1)
-		j.Children.Finished = make(map[string]*jobs.FinishedChild)
 		j.observeClock(a.Granted.ClaimedAtMs)
 		// The claim stands in for the first read, unless a watch would know more by now.
 		if a.EmptyLog && a.Shared.Clock()-a.Began < WatchDelay && len(journal.MissingEventTypes(&a.Process)) == 0 {
@@ -101,8 +117,9 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 			return nil
 		}
 		j.Reads++
-		first, after := j.LastRead == 0, j.Read
-		var prefix journalPrefix
+		first, after, resumes := j.LastRead == 0, j.Read, j.Resumes
+		var prefix *journalPrefix
+		var kept *Kept
 		var events []registry.ProcessEvent
 		var info registry.AnswerInfo
 		// The handler's own call options, such as stale reads, must not apply here.
@@ -114,7 +131,7 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 			}
 			// The job may come from an older version, or from another client.
 			if err = jobs.DeclareEventTypes(ctx, a.Shared.Registry, &a.Process); err == nil {
-				prefix, err = a.readPrefix(ctx, &info)
+				prefix, kept, err = a.readPrefix(ctx, &info, resumes)
 			}
 		})
 		if err != nil {
@@ -124,22 +141,27 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 		a.addEvents(events)
 		j.LastRead, j.ReadAt = j.Reads, time.Now()
 		if first {
-			a.inherit(&prefix)
+			a.inherit(prefix, kept)
 		}
 		return nil
 	})
 }
 
-// inherit begins the journal with the events of earlier attempts.
-func (a *Attempt) inherit(prefix *journalPrefix) {
-	j := &a.Journal
+// inherit begins the journal with the events of earlier attempts. kept is nil unless a workflow resumes.
+func (a *Attempt) inherit(prefix *journalPrefix, kept *Kept) {
+	j, entries := &a.Journal, prefix.entries
+	j.cached, j.Resumed = prefix, kept
+	if kept != nil {
+		j.contents, entries = kept.journal, kept.Recent
+		j.Children = j.Children.forNewAttempt()
+	}
 	if prefix.cacheable() {
 		j.Origin = new(prefix.origin)
 	}
 	for i := range prefix.cancelRequests {
 		a.Owner.NoteCancelRequest(&prefix.cancelRequests[i])
 	}
-	for _, entry := range prefix.entries {
+	for _, entry := range entries {
 		if entry.Kind == journal.KindSignal { // Add numbers it, and other attempts share it
 			entry = new(*entry)
 		}

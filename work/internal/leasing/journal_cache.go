@@ -3,11 +3,13 @@ package leasing
 import (
 	"bytes"
 	"context"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/lru"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -22,7 +24,8 @@ import (
 // encoded, because a handler may change what it gets.
 type JournalCache struct {
 	// items has a *journalPrefix, a *childLog or a registry.JSON, depending on the key. They share one limit.
-	items *lru.Cache[cacheKey, any]
+	items    *lru.Cache[cacheKey, any]
+	maxBytes int
 }
 
 // cacheKey has one field set: the ID of a job, or the hash of a value.
@@ -31,9 +34,13 @@ type cacheKey struct{ journalOf, childrenOf, valueHash string }
 // cacheItemBytes estimates the memory of an empty item, with its key.
 const cacheItemBytes = 512
 
+const entryBytes = int(unsafe.Sizeof(journal.Entry{}))
+
 // NewJournalCache returns an empty cache.
 func NewJournalCache(maxBytes int) JournalCache {
-	return JournalCache{lru.New[cacheKey, any](maxBytes)}
+	items := lru.New[cacheKey, any](maxBytes)
+	items.Evicted = evictWorkflow
+	return JournalCache{items, maxBytes}
 }
 
 // Bytes returns the size of what is cached.
@@ -41,7 +48,8 @@ func (c JournalCache) Bytes() int { return c.items.Bytes() }
 
 // Forget frees the memory of a job that is about to finish.
 func (c JournalCache) Forget(id string) {
-	c.items.Take(cacheKey{journalOf: id})
+	item, _ := c.items.Take(cacheKey{journalOf: id})
+	evictWorkflow(item)
 	c.items.Take(cacheKey{childrenOf: id})
 }
 
@@ -68,35 +76,42 @@ type journalPrefix struct {
 	// last is the last event, of any type. Its sequence is 0 if there is none.
 	last  registry.ProcessEvent
 	bytes int
+	// kept is the job's suspended workflow, or nil.
+	kept *Kept
+	// replayed counts the calls of the job that this worker has replayed.
+	replayed *atomic.Int64
 }
 
 // readPrefix returns all events of the job, and reads only those that the cache lacks. ctx must store
-// the headers of responses in info.
-func (a *Attempt) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journalPrefix, error) {
+// the headers of responses in info. If the job's workflow is kept, it is either returned or closed.
+func (a *Attempt) readPrefix(ctx context.Context, info *registry.AnswerInfo, resumes bool) (*journalPrefix, *Kept, error) {
 	cache, key := a.Shared.Journals, cacheKey{journalOf: a.Process.ID}
 	// Two attempts can overlap, if one has lost its lease. Only the one that takes the prefix appends to it.
 	if item, ok := cache.items.Take(key); ok {
-		cached := item.(*journalPrefix)
-		prefix, valid, err := a.extendPrefix(ctx, info, *cached)
-		if err != nil {
-			cache.keep(key, *cached)
-			return prefix, err
-		}
-		if valid {
-			cache.keep(key, prefix)
-			return prefix, nil
+		cached := *item.(*journalPrefix)
+		kept := cached.kept
+		cached.kept = nil
+		prefix, valid, err := a.extendPrefix(ctx, info, cached)
+		switch resumed := kept.take(&a.Process, valid && resumes); {
+		case resumed:
+			kept.share(prefix.entries[len(cached.entries):])
+			return cache.keep(key, prefix), kept, nil
+		case valid:
+			return cache.keep(key, prefix), nil, nil
+		case err != nil:
+			cache.keep(key, cached)
+			return nil, nil, err
 		}
 	}
 	cache.Forget(a.Process.ID)
-	prefix := journalPrefix{bytes: cacheItemBytes}
+	prefix := journalPrefix{bytes: cacheItemBytes, replayed: new(atomic.Int64)}
 	for event, err := range jobs.Events(ctx, a.Shared.Registry, a.Process.ID, 0) {
 		if err != nil {
-			return prefix, err
+			return nil, nil, err
 		}
 		prefix.add(&event, a.originOf(info))
 	}
-	cache.keep(key, prefix)
-	return prefix, nil
+	return cache.keep(key, prefix), nil, nil
 }
 
 // extendPrefix adds the new events to a cached prefix, if the job's log still begins with it. It reads
@@ -141,17 +156,23 @@ func (p *journalPrefix) add(event *registry.ProcessEvent, origin logOrigin) {
 	}
 	if entry := journal.Parse(event); entry != nil {
 		p.entries = append(p.entries, entry)
-		p.bytes += size + int(unsafe.Sizeof(*entry))
+		p.bytes += size + entryBytes
+		if entry.Kind == journal.KindWarning && entry.Error != nil && entry.Error.Code == rules.WarningWorkflowReplays {
+			p.replayed.Store(maxReplayedCalls + 1) // one warning is enough
+		}
 	}
 }
 
 // cacheable reports whether a later attempt can check the prefix.
 func (p *journalPrefix) cacheable() bool { return p.last.Sequence > 0 && !p.mixed && p.origin.known() }
 
-func (c JournalCache) keep(key cacheKey, prefix journalPrefix) {
+func (p *journalPrefix) size() int { return p.bytes + len(p.last.Payload) }
+
+func (c JournalCache) keep(key cacheKey, prefix journalPrefix) *journalPrefix {
 	if prefix.cacheable() {
-		c.items.Put(key, &prefix, prefix.bytes+len(prefix.last.Payload))
+		c.items.Put(key, &prefix, prefix.size())
 	}
+	return &prefix
 }
 
 // CachedValue returns a step's result that is in the value store, and calls download unless the cache has

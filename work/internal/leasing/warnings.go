@@ -7,10 +7,10 @@ import (
 )
 
 // WarnOnce logs a problem of the handler's code once per worker and job kind. It expects the journal's lock.
-func (a *Attempt) WarnOnce(message, step string) {
+func (a *Attempt) WarnOnce(message string, args ...any) {
 	kind := a.Process.Identity.Kind
 	if _, warned := a.Shared.warned.LoadOrStore([2]string{message, kind}, true); !warned {
-		a.LogAfterUnlock(slog.LevelWarn, message, "kind", kind, "step", step)
+		a.LogAfterUnlock(slog.LevelWarn, message, append([]any{"kind", kind}, args...)...)
 	}
 }
 

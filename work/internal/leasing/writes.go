@@ -86,8 +86,12 @@ func (j *Journal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	entry.Sequence, entry.AtMs = sequence, atMs
 	j.Progressed = j.Progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
 	j.observeClock(entry.AtMs)
-	if j.learn(entry.Sequence) {
-		j.add(entry)
+	if !j.learn(entry.Sequence) {
+		return
+	}
+	j.add(entry)
+	if j.Origin != nil {
+		j.written = append(j.written, entry)
 	}
 }
 

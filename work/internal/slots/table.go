@@ -56,6 +56,8 @@ type Table struct {
 	// Start runs a job in a slot, and Release returns jobs that never got one. Neither may block.
 	Start   func(Job)
 	Release func([]Job)
+	// Go lets an attempt start a goroutine that the shutdown waits for.
+	Go func(func())
 
 	mu      sync.Mutex
 	changed sync.Cond

@@ -30,7 +30,7 @@ func (a *Attempt) newAgenda() *agenda {
 			a.addRun(plan, c.run)
 		}
 	}
-	for _, c := range w.awaitedCalls() {
+	for _, c := range w.unindexedCalls() {
 		if c.Kind == journal.KindResult {
 			continue
 		}

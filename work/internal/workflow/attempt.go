@@ -17,8 +17,17 @@ import (
 // Attempt replays the journal of a workflow, and then chooses and stores each new input. Spec 17.6.
 type Attempt struct {
 	Config
+	// Replayed counts the recorded calls that Run has replayed from the top.
+	Replayed int
+
 	host Host
 	live *replay
+	// values is the context of Run.
+	values context.Context
+	// resumedAt counts the writes that an earlier attempt has applied to live. unconfirmed is set while the
+	// later ones are applied, and stays so if they do not fit.
+	resumedAt         int
+	idle, unconfirmed bool
 	// current is the workflow whose branches are running: the live one, or that of a rehearsal.
 	current atomic.Pointer[Workflow]
 	// writes has the turns entries of all attempts, and written counts this one's.
@@ -36,6 +45,7 @@ type Attempt struct {
 	checkAtMs uint64
 	// takenAtMs is when a wait last ended.
 	takenAtMs uint64
+	wideLooks int
 	awaits    *jobs.Condition
 
 	news  chan struct{}
@@ -43,11 +53,16 @@ type Attempt struct {
 	halt  atomic.Pointer[error]
 }
 
-// NewAttempt returns an attempt whose journal has been read.
-func NewAttempt(host Host, c Config) *Attempt {
-	a := &Attempt{Config: c, host: host, writes: c.Journal.Writes(), news: make(chan struct{}, 1)}
+func newAttempt(host Host, c Config, writes []*journal.Entry) *Attempt {
+	a := &Attempt{Config: c, host: host, writes: writes, news: make(chan struct{}, 1)}
 	a.backoffs = jobs.Backoffs{Job: c.Job, ClaimedAtMs: c.Lease.ClaimedAtMs, Inherited: c.Inherited, LimitMs: shortBackoffsMs}
 	a.running = make(map[*Execution]bool)
+	return a
+}
+
+// NewAttempt returns an attempt whose journal has been read.
+func NewAttempt(host Host, c Config) *Attempt {
+	a := newAttempt(host, c, c.Journal.Writes())
 	a.continued = a.awaitsContinued()
 	a.startedMs = c.Lease.ClaimedAtMs
 	if len(a.writes) > 0 {
@@ -106,16 +121,26 @@ func (a *Attempt) halted() error {
 	return nil
 }
 
-// Run returns when no branch is left, and the steps have returned or hung. The error is why the attempt
-// was halted. The workflow's context has the values of ctx.
+// Run returns when no branch is left or the workflow is idle, and the steps have returned or hung. The
+// error is why the attempt was halted. The workflow's context has the values of ctx.
 func (a *Attempt) Run(ctx context.Context) (Ending, error) {
 	a.timer = time.NewTimer(blockedLimit)
 	defer a.timer.Stop()
 	defer a.live.storeWarnings()
 	defer a.windDown()
-	defer a.live.close()
+	defer func() {
+		if !a.idle {
+			a.live.close()
+		}
+	}()
 	defer a.Halt(errAttemptEnded) // first, or a deferred function of the workflow could make a step fail
-	a.live.catchUp(ctx)
+	a.values, a.idle = ctx, false
+	if a.resumedAt > 0 {
+		a.takeOver()
+	} else {
+		a.live.catchUp(currentValues{context.Background(), &a.live.Workflow})
+		a.Replayed = a.live.recorded
+	}
 	err := a.halted()
 	if err == nil && !a.OnlyReplays {
 		err = a.runLive()
@@ -124,6 +149,7 @@ func (a *Attempt) Run(ctx context.Context) (Ending, error) {
 	case err != nil:
 		return Ending{}, err
 	case !a.live.done:
+		a.idle = a.Keeps && a.awaits != nil && !a.HoldsWork()
 		return Ending{Awaits: cmp.Or(a.awaits, new(jobs.Condition))}, nil
 	case !a.live.retries && !a.OnlyReplays:
 		err = a.conclude(ctx)

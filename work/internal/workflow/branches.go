@@ -40,13 +40,13 @@ func (w *Workflow) startBranch(item *item, fn func() error, exit func(error)) *b
 			switch panicked := recover(); {
 			case w.Closed():
 				if panicked != nil && !w.rehearses {
-					w.attempt.host.Log("a deferred function has panicked at the end of an attempt", w.attempt.host.PanicError(panicked))
+					w.attempt().host.Log("a deferred function has panicked at the end of an attempt", w.attempt().host.PanicError(panicked))
 				}
 				return
 			case b.spins:
 				exit(context.Canceled)
 			case !returned:
-				w.crash(w.attempt.host.PanicError(panicked))
+				w.crash(w.attempt().host.PanicError(panicked))
 			}
 			w.branches.Remove(element)
 		}()
@@ -83,7 +83,7 @@ func (w *Workflow) switchTo(b *branch) {
 	}
 	const problem = "the workflow has been busy, or blocked on a channel, lock or sleep, for %v: " +
 		"move that code into a step, or use work.Map, work.Select or work.Timer\n%s"
-	w.attempt.host.Warn(rules.WarningWorkflowBlocked, fmt.Sprintf(problem, blockedWarning, b.stack()))
+	w.attempt().host.Warn(rules.WarningWorkflowBlocked, fmt.Sprintf(problem, blockedWarning, b.stack()))
 	if w.yieldsWithin(b, blockedLimit-blockedWarning) {
 		return
 	}
@@ -93,7 +93,7 @@ func (w *Workflow) switchTo(b *branch) {
 }
 
 func (w *Workflow) yieldsWithin(b *branch, limit time.Duration) bool {
-	timer := w.attempt.timer
+	timer := w.attempt().timer
 	timer.Reset(limit)
 	defer timer.Stop()
 	select {

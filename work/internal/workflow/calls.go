@@ -112,7 +112,7 @@ func (w *Workflow) Record(c *Call, start journal.Write) {
 		}
 		w.newChildren++
 	}
-	w.attempt.addDigests(start.Entry, c)
+	w.attempt().addDigests(start.Entry, c)
 	w.records = append(w.records, start)
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -68,7 +69,7 @@ func (w *Workflow) checkContexts() {
 		return
 	}
 	const problem = "%s has canceled a context of the workflow, %s: cancel it in workflow code, or use work.WithTimeout"
-	if w.attempt.HoldsWork() { // a retry would skip the step's function, and so take another path
+	if w.attempt().HoldsWork() { // a retry would skip the step's function, and so take another path
 		_ = w.stop(jobs.Fatal(rules.FailureInvalidStep, problem, "a step or a native timer", w.whereabouts()))
 	} else {
 		_ = w.stop(failure(rules.FailureNotDeterministic, problem, "a native timer or another goroutine", w.whereabouts()))
@@ -123,7 +124,7 @@ func (w *Workflow) warnOfFailedCleanup(ctx context.Context, err error) {
 		c, t := w.callAt(path), w.timeouts[path]
 		return c != nil && c.CleansUp || t != nil && t.cleansUp
 	}
-	if err != nil && ctx.Err() != nil && slices.ContainsFunc(w.attempt.host.FailureOf(err).Causes, isCleanup) {
+	if err != nil && ctx.Err() != nil && slices.ContainsFunc(w.attempt().host.FailureOf(err).Causes, isCleanup) {
 		w.warn(rules.WarningCleanupFailed, "the cleanup may be incomplete: %v", err)
 	}
 }
@@ -168,6 +169,9 @@ func (t *timeout) Err() error {
 	return err
 }
 
+// originalDueMs is the deadline, unless a continue has postponed it.
+func (t *timeout) originalDueMs() uint64 { return t.startedMs + Milliseconds(t.elapsed.after) }
+
 // WithTimeout starts a timeout. Only one that fires is stored.
 func (w *Workflow) WithTimeout(ctx context.Context, name journal.Path, d time.Duration) (context.Context, context.CancelFunc) {
 	if ctx.Err() != nil {
@@ -183,16 +187,22 @@ func (w *Workflow) WithTimeout(ctx context.Context, name journal.Path, d time.Du
 	t := &timeout{elapsed: &TimeoutError{path, d}, startedMs: w.NowMs(), item: w.current.item, cleansUp: w.cleansUp(ctx)}
 	t.Context, t.cancel = context.WithCancelCause(ctx)
 	w.timeouts[path] = t
-	w.running = append(w.running, t)
+	later := sort.Search(len(w.running), func(i int) bool { return w.running[i].originalDueMs() > t.originalDueMs() })
+	w.running = slices.Insert(w.running, later, t)
 	return t, func() { t.cancel(nil) }
 }
 
 // nextTimeout returns the earliest timeout that can fire, with its deadline, or nil and 0.
 func (w *Workflow) nextTimeout() (next *timeout, untilMs uint64) {
-	w.running = slices.DeleteFunc(w.running, func(t *timeout) bool { return t.Err() != nil })
+	for len(w.running) > 0 && w.running[0].Err() != nil {
+		w.running = w.running[1:]
+	}
 	for _, t := range w.running {
+		if next != nil && t.originalDueMs() >= untilMs {
+			break
+		}
 		dueMs := max(t.startedMs, w.continuedMs, t.item.resumedAtMs()) + Milliseconds(t.elapsed.after)
-		if !t.item.isHeld() && (next == nil || dueMs < untilMs) {
+		if t.Err() == nil && !t.item.isHeld() && (next == nil || dueMs < untilMs) {
 			next, untilMs = t, dueMs
 		}
 	}

@@ -94,8 +94,8 @@ func (x *fixture) hasLogged(text string) {
 }
 
 // startWorker runs a worker until stop is called or the test ends.
-func (x *fixture) startWorker(register func(*work.Worker)) (stop func()) {
-	w := work.NewWorker(x.crashes, work.WithLogger(slog.New(slog.NewTextHandler(x, nil))))
+func (x *fixture) startWorker(register func(*work.Worker), opts ...work.WorkerOption) (stop func()) {
+	w := work.NewWorker(x.crashes, append(opts, work.WithLogger(slog.New(slog.NewTextHandler(x, nil))))...)
 	register(w)
 	ctx, cancel := context.WithCancel(x.Context())
 	if x.hooks != nil {

@@ -33,6 +33,7 @@ type waiter struct {
 	futures []*Future
 	element *list.Element
 	unwatch func()
+	woken   bool
 }
 
 // Done reports whether awaiting the future would return at once.
@@ -48,8 +49,12 @@ func (f *Future) isAwaited() bool {
 func (w *Workflow) resolve(f *Future, failed bool) {
 	w.finished++
 	f.order, f.failed = w.finished, failed
-	for len(f.waiters) > 0 {
-		w.wake(f.waiters[0])
+	waiters := f.waiters
+	f.waiters = nil
+	for _, waiting := range waiters {
+		if !waiting.woken { // a select may have the future twice
+			w.wake(waiting)
+		}
 	}
 	for _, group := range f.groups {
 		w.countMember(group, f)
@@ -68,6 +73,7 @@ func (w *Workflow) wake(waiting *waiter) {
 	for _, f := range waiting.futures {
 		f.waiters = slices.DeleteFunc(f.waiters, func(other *waiter) bool { return other == waiting })
 	}
+	waiting.woken = true
 	waiting.unwatch()
 	w.waiters.Remove(waiting.element)
 	w.ready = append(w.ready, waiting.branch)
@@ -101,6 +107,9 @@ func (w *Workflow) awaitAny(ctx context.Context, futures []*Future) {
 	for _, f := range futures {
 		f.waiters = append(f.waiters, waiting)
 		w.waitsChanged = w.waitsChanged || f.members != nil || f.call != nil && f.call.Kind != journal.KindResult
+	}
+	if w.index != nil {
+		w.index.unindexed = append(w.index.unindexed, waiting)
 	}
 	w.block()
 }
@@ -155,22 +164,28 @@ type awaitedCall struct {
 // awaitedCalls returns a slice that is valid until its next call.
 func (w *Workflow) awaitedCalls() []awaitedCall {
 	w.awaited = w.awaited[:0]
-	var visit func(futures []*Future, group *Future)
-	visit = func(futures []*Future, group *Future) {
-		// The caller would never get the signals of a group whose branch fails later.
-		awaitsBranch := group != nil && slices.ContainsFunc(futures, func(f *Future) bool { return f.call == nil && !f.Done() })
-		for _, f := range futures {
-			switch {
-			case f.Done(), awaitsBranch && f.call != nil && f.call.Kind == journal.KindListen:
-			case f.call != nil:
-				w.awaited = append(w.awaited, awaitedCall{f.call, group})
-			default:
-				visit(f.members, f)
-			}
-		}
-	}
 	for element := w.waiters.Front(); element != nil; element = element.Next() {
-		visit(element.Value.(*waiter).futures, nil)
+		w.awaited = appendAwaited(w.awaited, element.Value.(*waiter).futures, nil)
 	}
 	return w.awaited
+}
+
+func appendAwaited(calls []awaitedCall, futures []*Future, group *Future) []awaitedCall {
+	defersSignals := group.defersSignals()
+	for _, f := range futures {
+		switch {
+		case f.Done(), defersSignals && f.call != nil && f.call.Kind == journal.KindListen:
+		case f.call != nil:
+			calls = append(calls, awaitedCall{f.call, group})
+		default:
+			calls = appendAwaited(calls, f.members, f)
+		}
+	}
+	return calls
+}
+
+// defersSignals reports whether f is a group with an open branch or inner group. If that failed later, the
+// caller would never get the signals.
+func (f *Future) defersSignals() bool {
+	return f != nil && slices.ContainsFunc(f.members, func(member *Future) bool { return member.call == nil && !member.Done() })
 }

@@ -16,8 +16,10 @@ type Host interface {
 	// an answer or the continue of a child has come first.
 	Write(writes []journal.Write) error
 	// Refresh reads the job's new events, and those of the children that have finished. What it has read
-	// is complete up to nowMs.
-	Refresh(children []string) (finished map[string]*jobs.FinishedChild, nowMs uint64, err error)
+	// is complete up to nowMs. With all, it also covers the children of earlier calls.
+	Refresh(children []string, all bool) (finished map[string]*jobs.FinishedChild, nowMs uint64, err error)
+	// NewlyFinished returns the children whose ends have been read since its last call.
+	NewlyFinished() []string
 	// ValueOf returns the result, signal or answer of an outcome that is no failure.
 	ValueOf(outcome *journal.Entry) (registry.JSON, error)
 	AcquirePermits(requests []registry.PermitRequest) ([]registry.PermitStatus, error)
@@ -72,6 +74,8 @@ type Config struct {
 	Grace time.Duration
 	// Verifies replays the workflow once more before it completes. OnlyReplays starts and stores nothing.
 	Verifies, OnlyReplays bool
+	// Keeps leaves a suspended workflow idle, instead of closing it.
+	Keeps bool
 }
 
 // Ending is how an attempt has ended, unless it was halted.

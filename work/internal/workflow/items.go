@@ -62,7 +62,7 @@ func (w *Workflow) Map(ctx context.Context, values []any, limit int, fn func(ind
 			errs[index] = err
 			w.warnOfFailedCleanup(ctx, err)
 			// Later items would record a path that the corrected code does not take.
-			if err != nil && ctx.Err() == nil && !w.cleansUp(ctx) && !w.attempt.host.FailureOf(err).Final {
+			if err != nil && ctx.Err() == nil && !w.cleansUp(ctx) && !w.attempt().host.FailureOf(err).Final {
 				w.crash(fmt.Errorf("an item of work.Map retries the job, unless it handles this error or returns work.Fail: %w", err))
 			}
 			it.finish()

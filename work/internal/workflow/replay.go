@@ -34,7 +34,8 @@ type replay struct {
 	// without has the inputs that a rehearsal withdraws.
 	without map[journal.Path]bool
 	// delivered has the inputs that have reached the workflow, in their order.
-	delivered []journal.Path
+	delivered      []journal.Path
+	deliveredBytes int
 	// withdrawn has the empty turns whose calls no continue has resumed yet.
 	withdrawn []uint64
 	// hasWithdrawable means that a continue could withdraw one of the inputs so far.
@@ -48,24 +49,31 @@ type replay struct {
 }
 
 func (a *Attempt) newReplay(j *journal.Replay) *replay {
-	r := &replay{Workflow: Workflow{attempt: a, journal: j, calls: make(map[journal.Path]*Call), timeouts: make(map[journal.Path]*timeout)}}
+	r := &replay{Workflow: Workflow{journal: j, calls: make(map[journal.Path]*Call), timeouts: make(map[journal.Path]*timeout)}}
 	r.watches.byDone = make(map[<-chan struct{}]*watch)
+	r.owner.Store(a)
 	r.nowMs.Store(a.startedMs)
 	a.current.Store(&r.Workflow)
 	return r
 }
 
-// catchUp replays the stored writes. The turns of the last one are new, since no write follows it.
+// catchUp replays the stored writes.
 func (r *replay) catchUp(ctx context.Context) {
-	writes := r.attempt.writes
-	silent := r.rehearses || r.attempt.OnlyReplays
-	r.replaying = silent || len(writes) > 0
+	writes := r.attempt().writes
+	r.replaying = r.isSilent() || len(writes) > 0
 	r.start(ctx)
+	r.applyAll(writes)
+}
+
+func (r *replay) isSilent() bool { return r.rehearses || r.attempt().OnlyReplays }
+
+// applyAll takes the latest stored writes. The turns of the last one are new, since no write follows it.
+func (r *replay) applyAll(writes []*journal.Entry) {
 	for i, write := range writes {
 		if r.Closed() {
 			return
 		}
-		r.replaying = silent || i < len(writes)-1
+		r.replaying = r.isSilent() || i < len(writes)-1
 		r.compareCalls(write.Calls)
 		r.compareChildren(inputAdvice)
 		r.apply(write)
@@ -122,7 +130,7 @@ func (r *replay) deliveryOf(outcome *journal.Entry) func() {
 		_ = json.Unmarshal(outcome.Value, reason) // likewise
 		r.cancelReason.Store(reason)
 		r.canceledMs = r.NowMs()
-		return func() { r.cancelRoot(r.attempt.CancelCause) }
+		return func() { r.cancelRoot(r.attempt().CancelCause) }
 	case t != nil && t.Err() == nil && !r.done:
 		return func() { t.cancel(t.elapsed) }
 	case c == nil:
@@ -133,10 +141,11 @@ func (r *replay) deliveryOf(outcome *journal.Entry) func() {
 	}
 	if c.Value == nil && !outcome.Failure() {
 		var err error
-		if c.Value, err = r.attempt.host.ValueOf(outcome); err != nil {
-			r.attempt.Halt(err)
+		if c.Value, err = r.attempt().host.ValueOf(outcome); err != nil {
+			r.attempt().Halt(err)
 		}
 	}
+	r.deliveredBytes += len(c.Value)
 	return func() {
 		c.Outcome = outcome
 		r.endCall(c, outcome.Failure())
@@ -193,16 +202,16 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 		r.diverge(orderAdvice, "%v was recorded for another item", c)
 	case !differ(storedInput, input):
 		if differ(stored.Items, c.item.describeStructs()) && !r.rehearses {
-			r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values, or the items have moved", c))
+			r.attempt().host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values, or the items have moved", c))
 		}
-	case version == fmt.Sprint(r.attempt.Version):
+	case version == fmt.Sprint(r.attempt().Version):
 		if c.item != nil || advice != inputAdvice {
 			advice += ". If the items of its map or loop have moved, instead deploy code that restores their order, with any new items last"
 		}
 		advice = strings.Replace(advice, "NAME", rules.ShellWord(c.Path.String()), 1)
 		r.diverge(advice, "%v was recorded with another input", c)
 	case !r.rehearses:
-		r.attempt.host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded with another input, by version %s", c, version))
+		r.attempt().host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded with another input, by version %s", c, version))
 	}
 }
 
@@ -227,9 +236,11 @@ func (r *replay) diverge(advice, format string, args ...any) {
 	r.mismatch = cmp.Or(r.mismatch, problem)
 	switch {
 	case r.rehearses:
-	case rules.Strict(r.attempt.Job):
+	case r.attempt().unconfirmed:
+		_ = r.stop(failure(rules.FailureReplayDiverged, "%s", problem))
+	case rules.Strict(r.attempt().Job):
 		_ = r.stop(failure(rules.FailureReplayDiverged, "%s. %s. If the change is harmless, run `job release --lenient`. %s", problem, advice, UndoneAdvice))
 	default:
-		r.attempt.host.Warn(rules.FailureReplayDiverged, problem)
+		r.attempt().host.Warn(rules.FailureReplayDiverged, problem)
 	}
 }

@@ -34,6 +34,8 @@ type outlook struct {
 	// inWorker keeps the job from being suspended, and news means that a step can proceed.
 	inWorker, news bool
 	permitSoon     bool
+	// These mean that the index has such waits, which the condition lacks.
+	omitsSignals, omitsChildren bool
 	// denied means that the failure of a step has become pending. No wait may overtake it, because a rerun
 	// delivers outcomes in their stored order.
 	denied bool
@@ -59,13 +61,16 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 		return nil
 	}
 	w.waitsChanged, a.checkAtMs = false, 0
+	plan = a.indexWaits(plan)
 	next := &outlook{Condition: jobs.Condition{UntilMs: plan.untilMs}}
 	a.checkBackoffs(plan, next)
 	if err := a.acquire(plan.permits, next); err != nil {
 		return err
 	}
-	if !next.denied && (len(plan.waits) > 0 || timerDue) {
-		if err := a.takeFirst(plan, next); err != nil && err != ErrOutdated {
+	if !next.denied && (len(plan.waits) > 0 || w.index != nil || timerDue) {
+		if err := a.takeFirst(plan, next); err == ErrOutdated {
+			a.dropIndex()
+		} else if err != nil {
 			return err
 		}
 	}
@@ -75,7 +80,7 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 	}
 	nowMs := a.host.NowMs()
 	a.checkAtMs = next.recheckAtMs(nowMs, nowMs-beganMs)
-	if len(next.Children) > 0 && nowMs < a.takenAtMs+lingerMs && a.host.HasFreeSlot() {
+	if next.awaitsChildren() && nowMs < a.takenAtMs+lingerMs && a.host.HasFreeSlot() {
 		pauseMs := max(nowMs, a.takenAtMs+firstPollMs) - a.takenAtMs
 		a.checkAtMs = min(a.checkAtMs, nowMs+pauseMs, a.takenAtMs+lingerMs)
 		next.inWorker = true
@@ -84,7 +89,19 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 		a.endBackoffs(next.unclaimed)
 		return nil
 	}
+	if w.index != nil { // a suspension needs the conditions of all waits
+		a.dropIndex()
+		return nil
+	}
 	return a.suspend(plan, next)
+}
+
+func (o *outlook) awaitsChildren() bool { return len(o.Children) > 0 || o.omitsChildren }
+
+// addDeadline takes that of a timer or a group of timers, or 0.
+func (o *outlook) addDeadline(untilMs, nowMs uint64) {
+	o.Add(jobs.Condition{UntilMs: untilMs})
+	o.inWorker = o.inWorker || untilMs > 0 && untilMs <= nowMs+shortTimerMs
 }
 
 func (o *outlook) recheckAtMs(nowMs, tookMs uint64) uint64 {
@@ -92,7 +109,7 @@ func (o *outlook) recheckAtMs(nowMs, tookMs uint64) uint64 {
 	switch {
 	case o.permitSoon:
 		return min(atMs, nowMs+permitPollMs)
-	case o.Listens() || len(o.Children) > 0 || o.Permits:
+	case o.Listens() || o.omitsSignals || o.awaitsChildren() || o.Permits:
 		const longestMs = 2000 // the look may have waited for an election
 		return min(atMs, nowMs+min(max(pollMs, pollShare*tookMs), longestMs))
 	}
@@ -151,7 +168,7 @@ func (a *Attempt) endBackoffs(runs []*Execution) {
 
 // takeFirst stores and delivers what was ready first, if anything is.
 func (a *Attempt) takeFirst(plan *agenda, next *outlook) error {
-	waits, nowMs, err := a.readWaits(plan.waits)
+	waits, nowMs, err := a.readWaits(plan.waits, next)
 	if err != nil || a.cancellationIsDue() {
 		return err
 	}
@@ -165,28 +182,41 @@ func (a *Attempt) takeFirst(plan *agenda, next *outlook) error {
 	}
 	var grouped jobs.GroupedWaits
 	for _, wait := range waits {
-		isTimer := wait.UntilMs > 0 && !wait.Listens()
-		isShort := isTimer && wait.UntilMs <= nowMs+shortTimerMs
-		next.inWorker = next.inWorker || isShort
-		if wait.Outcome != nil {
+		switch {
+		case wait.Outcome != nil:
 			next.wokenByMember = next.wokenByMember || wait.ReadyMs >= journal.PreviousLease(a.Job).ClaimedAtMs
-		} else if isShort || !grouped.Add(wait.Group, wait.Settle, wait.Condition) {
+		case grouped.Add(wait.Group, wait.Settle, wait.Condition):
+		case wait.UntilMs > 0 && !wait.Listens():
+			next.addDeadline(wait.UntilMs, nowMs)
+		default:
 			next.Add(wait.Condition)
 		}
 	}
-	next.Add(grouped.Condition())
+	groups := grouped.Condition()
+	next.Add(groups)
+	next.addDeadline(groups.UntilMs, nowMs)
 	return nil
 }
 
 // readWaits returns the current state of the waits, all at one time, so that none overtakes an earlier one.
-func (a *Attempt) readWaits(calls []awaitedCall) (waits []*jobs.WorkflowWait, nowMs uint64, err error) {
-	var ids []string
+func (a *Attempt) readWaits(calls []awaitedCall, next *outlook) (waits []*jobs.WorkflowWait, nowMs uint64, err error) {
+	if index := a.live.index; index != nil {
+		return index.read(calls, next)
+	}
+	children, nowMs, err := a.host.Refresh(a.childrenOf(calls), false)
+	return a.statesOf(calls, children, nowMs), nowMs, err
+}
+
+func (a *Attempt) childrenOf(calls []awaitedCall) (ids []string) {
 	for _, c := range calls {
 		if c.Kind == journal.KindSpawn {
 			ids = append(ids, a.Journal.Start(c.Path).Child)
 		}
 	}
-	children, nowMs, err := a.host.Refresh(ids)
+	return ids
+}
+
+func (a *Attempt) statesOf(calls []awaitedCall, children map[string]*jobs.FinishedChild, nowMs uint64) (waits []*jobs.WorkflowWait) {
 	groups := map[*Future]uint32{nil: 0}
 	seen := make(map[awaitedCall]bool)
 	for _, c := range calls {
@@ -203,7 +233,7 @@ func (a *Attempt) readWaits(calls []awaitedCall) (waits []*jobs.WorkflowWait, no
 		}
 		waits = append(waits, wait)
 	}
-	return waits, nowMs, err
+	return waits
 }
 
 func (a *Attempt) checkWait(wait *jobs.WorkflowWait, c *Call, children map[string]*jobs.FinishedChild, nowMs uint64) {

@@ -21,7 +21,8 @@ var errEnded = fmt.Errorf("the workflow has ended: %w", context.Canceled)
 // Workflow is one run of a workflow's code from the top. Unless a method says otherwise, only a branch
 // that has passed [Workflow.Enter] may call it.
 type Workflow struct {
-	attempt *Attempt
+	// owner changes when the workflow is resumed.
+	owner   atomic.Pointer[Attempt]
 	journal *journal.Replay
 	// rehearses means that the run has no effect on the attempt.
 	rehearses bool
@@ -38,7 +39,7 @@ type Workflow struct {
 	cancelRoot context.CancelCauseFunc
 	watches    watches
 	timeouts   map[journal.Path]*timeout
-	// running has the timeouts that may not have ended yet.
+	// running has the timeouts that may not have ended yet, in the order of their original deadlines.
 	running []*timeout
 	// rejections counts the calls of this turn whose contexts were done.
 	rejections int
@@ -57,6 +58,8 @@ type Workflow struct {
 	// waiters has a *waiter for each branch that awaits futures.
 	waiters list.List
 	awaited []awaitedCall
+	// index is nil unless there are many waits.
+	index *waitIndex
 	// finished counts the futures that are done.
 	finished int
 	// failedBranches has the futures of work.Go that have errors.
@@ -82,12 +85,14 @@ type Workflow struct {
 	warnsOfDeferred atomic.Bool
 }
 
+func (w *Workflow) attempt() *Attempt { return w.owner.Load() }
+
 // start runs turn 0.
 func (w *Workflow) start(ctx context.Context) {
 	w.root, w.cancelRoot = context.WithCancelCause(context.WithoutCancel(ctx))
 	var value any
 	run := func() (err error) {
-		value, err = w.attempt.Main(w.root)
+		value, err = w.attempt().Main(w.root)
 		return err
 	}
 	w.takeTurn(func() {
@@ -116,7 +121,7 @@ func (w *Workflow) takeTurn(deliver func()) {
 }
 
 func (w *Workflow) end(ending Ending) {
-	if ending.Err != nil && w.CancelReason() == nil && !w.attempt.host.FailureOf(ending.Err).Final {
+	if ending.Err != nil && w.CancelReason() == nil && !w.attempt().host.FailureOf(ending.Err).Final {
 		w.crash(ending.Err)
 		return
 	}
@@ -161,14 +166,14 @@ func (w *Workflow) ContinueAsNew(ctx context.Context, input registry.JSON) error
 func (w *Workflow) Enter(ctx context.Context) error {
 	inBranch, panicking := inspectStack()
 	if !inBranch {
-		err := w.attempt.host.MisplacedCall(ctx)
+		err := w.attempt().host.MisplacedCall(ctx)
 		if w.fault.Load() == nil { // the attempt may be over, and then nothing else reports the call
-			w.attempt.host.Log("a call from outside the workflow's branches was rejected", err)
+			w.attempt().host.Log("a call from outside the workflow's branches was rejected", err)
 		}
 		return w.stop(err)
 	}
 	if w.Closed() && w.warnsOfDeferred.CompareAndSwap(true, false) {
-		w.attempt.host.Warn(rules.WarningStepDropped, "work.ContinueAsNew has skipped the deferred call at "+CallerLine()+": make that call first")
+		w.attempt().host.Warn(rules.WarningStepDropped, "work.ContinueAsNew has skipped the deferred call at "+CallerLine()+": make that call first")
 	}
 	w.exitIfClosed()
 	if panicking { // a record would make the corrected code diverge
@@ -213,7 +218,7 @@ func (w *Workflow) stop(err error) error {
 	w.fault.CompareAndSwap(nil, &err)
 	w.closed.Store(true)
 	if !w.rehearses {
-		w.attempt.Halt(err)
+		w.attempt().Halt(err)
 	}
 	return err
 }
@@ -232,13 +237,13 @@ func (w *Workflow) warn(code, format string, args ...any) {
 // storeWarnings is called between turns. A write within a turn would delay canceling the steps that were given up.
 func (w *Workflow) storeWarnings() {
 	for _, warning := range w.warnings {
-		w.attempt.host.Warn(warning.Code, warning.Message)
+		w.attempt().host.Warn(warning.Code, warning.Message)
 	}
 	w.warnings = nil
 }
 
 // Closed reports whether the workflow has been dropped. Any goroutine may call it.
-func (w *Workflow) Closed() bool { return w.closed.Load() || w.attempt.halted() != nil }
+func (w *Workflow) Closed() bool { return w.closed.Load() || w.attempt().halted() != nil }
 
 // Replaying reports whether the workflow must not log, stream or report anything.
 func (w *Workflow) Replaying() bool { return w.Closed() || w.replaying }
