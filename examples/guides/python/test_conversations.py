@@ -14,7 +14,7 @@ async def react(history: list[str], message: str) -> str:
 
 
 # region device
-@app.workflow("device")
+@app.workflow("device", keep_in_memory=True)
 async def device(run: Run, history: list[str]) -> list[str]:
     for turn in itertools.count():
         with run.scope(f"turn {turn}"):

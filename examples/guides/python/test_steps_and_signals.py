@@ -53,9 +53,9 @@ async def test_replay_skips_the_charge() -> None:
     assert effects == ["charge", "ship"]
 
 
-@app.workflow("shopping-cart")
+# region cart
+@app.workflow("shopping-cart", keep_in_memory=True)
 async def cart(run: Run, _: None) -> list[str]:
-    # region cart
     items: list[str] = []
     for turn in itertools.count():
         with run.scope(f"turn {turn}"):

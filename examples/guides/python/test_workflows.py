@@ -132,6 +132,22 @@ def test_map(caplog: pytest.LogCaptureFixture) -> None:
     assert caplog.messages.count("inviting 2 guests") == 1
 
 
+@app.job("resize")
+async def resize(run: Run, name: str) -> str:
+    return f"small-{name}"
+
+
+# region long
+@app.workflow("album", keep_in_memory=True)
+async def album(run: Run, photos: list[str]) -> list[str]:
+    return await run.map("photos", photos, lambda name: run.spawn("resize", resize, name), limit=10)
+    # endregion
+
+
+def test_a_map_of_children() -> None:
+    assert app.sync.execute(album, ["a.jpg", "b.jpg"]) == ["small-a.jpg", "small-b.jpg"]
+
+
 @app.workflow("render")
 async def render(run: Run, text: str) -> str:
     return await asyncio.to_thread(text.upper)
