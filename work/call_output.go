@@ -30,9 +30,14 @@ type failedWriter struct{ err error }
 
 func (w failedWriter) Write([]byte) (int, error) { return 0, w.err }
 
-// stepOf returns the step of this attempt whose function has received ctx, or nil.
-func (a *attempt) stepOf(ctx context.Context) *stepFunction {
-	if s := scopeOf(ctx).step; s != nil && s.depth > 0 && s.handler.attempt == a {
+// stepOf returns the step of this run whose function has received ctx, or nil.
+func (r *Run) stepOf(ctx context.Context) *stepFunction {
+	s, a := scopeOf(ctx).step, r.current()
+	if s == nil || s.depth == 0 {
+		return nil
+	}
+	spansAttempts := r != a.public
+	if s.handler.attempt == a || spansAttempts && s.handler.attempt.ID() == a.ID() {
 		return s
 	}
 	return nil

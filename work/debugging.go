@@ -49,7 +49,7 @@ func Logger(ctx context.Context, run *Run) *slog.Logger {
 	if !a.hasHandler() {
 		return slog.New(a.logHandler())
 	}
-	step := a.stepOf(ctx)
+	step := run.stepOf(ctx)
 	if step == nil {
 		return run.attempt.engine.logger(ctx)
 	}

@@ -18,7 +18,7 @@ func (r *plainRun) logger(ctx context.Context) *slog.Logger {
 }
 
 func (r *plainRun) replaying(ctx context.Context) bool {
-	if ctx == nil || !r.hasHandler() || r.stepOf(ctx) != nil {
+	if ctx == nil || !r.hasHandler() || r.public.stepOf(ctx) != nil {
 		return false
 	}
 	w := r.newWriter(ctx, logStream)

@@ -29,8 +29,7 @@ var (
 // Run is one attempt at a job, as passed to its handler. All methods are safe for concurrent use.
 type Run struct {
 	attempt attempt
-	// latest is the attempt that a workflow's function is in. With [KeepInMemory], that changes, and the
-	// field above has only the engine.
+	// latest is a workflow's current attempt. The Run of a kept workflow has only an engine in attempt.
 	latest atomic.Pointer[attempt]
 }
 

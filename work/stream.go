@@ -35,7 +35,7 @@ func Stream(ctx context.Context, run *Run, name string) io.Writer {
 	if err := present(ctx, "run", run); err != nil {
 		return failedWriter{err}
 	}
-	if step := run.current().stepOf(ctx); step != nil {
+	if step := run.stepOf(ctx); step != nil {
 		return &streamWriter{step: step, name: name}
 	}
 	if !run.current().hasHandler() {

@@ -24,7 +24,7 @@ func (h *workflowHost) current() *workflowHost { return h.run.current().engine.(
 // keep leaves a suspended workflow in the cache, or else closes it. It precedes the request that suspends
 // the job, so that the next claim cannot overtake it.
 func (h *workflowHost) keep() {
-	if !h.definition.keeps || h.loop == nil {
+	if h.loop == nil || !h.definition.keeps {
 		return
 	}
 	h.cancel(nil) // middleware may have left the loop running
@@ -46,8 +46,9 @@ func (h *workflowHost) moveToCache() bool {
 	return true
 }
 
+// followSuspension closes the kept workflow if the attempt has skipped it, or could not suspend the job.
 func (h *workflowHost) followSuspension(_ context.Context, outcome Outcome) {
-	if outcome != OutcomeWaiting && h.definition != nil && h.definition.keeps {
+	if outcome != OutcomeWaiting && (h.loop == nil || h.attempt.parked()) {
 		h.attempt.Shared.Journals.CloseWorkflow(h.attempt.ID())
 	}
 }

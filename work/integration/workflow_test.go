@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/embedded/embeddedtest"
 	"github.com/holdfast-registry/holdfast/internal/app/deploycheck"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -57,6 +58,37 @@ func TestWorkflow_WatchesForCancellationAfterItsWrites(t *testing.T) {
 	next(t, stalled, "the second step")
 	check(t, work.Cancel(t.Context(), c, job.ID, "not needed"))
 	awaitState(t, c, job.ID, registry.StateCancelled)
+}
+
+func TestKeepInMemory_ReplaysAfterAnElection(t *testing.T) {
+	t.Parallel()
+	cluster := embeddedtest.Start(t)
+	c := cluster.Client()
+	var starts atomic.Int32
+	settled := make(chan work.Settled, 100)
+	w := work.NewWorker(c, work.WithLogger(nodetest.Logger(t)), work.WithObserver(func(s work.Settled) { settled <- s }))
+	work.HandleWorkflow(w, "chat", func(ctx context.Context, run *work.Run, _ string) (string, error) {
+		starts.Add(1)
+		for turn := 0; ; turn++ {
+			if last, err := work.OnSignal[bool](work.Scope(ctx, fmt.Sprint(turn)), run, "last").Await(ctx); last || err != nil {
+				return fmt.Sprint(turn), err
+			}
+		}
+	}, work.KeepInMemory())
+	keepRunning(t, w)
+	submit(t, c, "chat", "")
+	next(t, settled, "the first attempt")
+	for range 10 {
+		check(t, work.Signal(t.Context(), c, "chat", "last", false))
+		next(t, settled, "a turn")
+	}
+	before := starts.Load()
+	cluster.StopLeader()
+	check(t, work.Signal(t.Context(), c, "chat", "last", true))
+	expectText(t, c, "chat", "10")
+	if before > 5 || starts.Load() == before { // a stall may cause further elections
+		t.Errorf("the workflow has started %d times before the election, and %d times in all", before, starts.Load())
+	}
 }
 
 func TestWorkflow_OnANode(t *testing.T) {

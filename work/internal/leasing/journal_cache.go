@@ -16,7 +16,7 @@ import (
 // This file keeps what attempts have read, so that the next attempt at a job in this worker reads only
 // what is new. ADR 0032.
 //
-// The cache has only what the cluster has returned, and never what an attempt has written. A write
+// The cache has only what the cluster has returned or, for a kept workflow, acknowledged. A write
 // with an unknown outcome, or by a superseded attempt, therefore cannot make it wrong: the next
 // attempt reads such an event like any other.
 

@@ -31,7 +31,7 @@ type Kept struct {
 
 	job     *registry.ProcessRecord
 	journal contents
-	// handover gives the workflow to one receiver, or is closed after the workflow has been.
+	// handover gives the workflow to one receiver. It is closed once the workflow has been taken or closed.
 	handover chan bool
 	evict    context.CancelFunc
 }

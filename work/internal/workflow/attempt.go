@@ -24,10 +24,12 @@ type Attempt struct {
 	live *replay
 	// values is the context of Run.
 	values context.Context
-	// resumedAt counts the writes that an earlier attempt has applied to live. unconfirmed is set while the
-	// later ones are applied, and stays so if they do not fit.
-	resumedAt         int
-	idle, unconfirmed bool
+	// resumedAt counts the writes that an earlier attempt has applied to live.
+	resumedAt int
+	// catchingUp is set while the later writes are applied, and stays so if they do not fit.
+	catchingUp bool
+	// idle means that live has branches, although Run is not running.
+	idle bool
 	// current is the workflow whose branches are running: the live one, or that of a rehearsal.
 	current atomic.Pointer[Workflow]
 	// writes has the turns entries of all attempts, and written counts this one's.

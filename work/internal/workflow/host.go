@@ -16,7 +16,7 @@ type Host interface {
 	// an answer or the continue of a child has come first.
 	Write(writes []journal.Write) error
 	// Refresh reads the job's new events, and those of the children that have finished. What it has read
-	// is complete up to nowMs. With all, it also covers the children of earlier calls.
+	// is complete up to nowMs. With all, it also finds any other child that has finished.
 	Refresh(children []string, all bool) (finished map[string]*jobs.FinishedChild, nowMs uint64, err error)
 	// NewlyFinished returns the children whose ends have been read since its last call.
 	NewlyFinished() []string

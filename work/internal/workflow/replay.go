@@ -236,7 +236,7 @@ func (r *replay) diverge(advice, format string, args ...any) {
 	r.mismatch = cmp.Or(r.mismatch, problem)
 	switch {
 	case r.rehearses:
-	case r.attempt().unconfirmed:
+	case r.attempt().catchingUp:
 		_ = r.stop(failure(rules.FailureReplayDiverged, "%s", problem))
 	case rules.Strict(r.attempt().Job):
 		_ = r.stop(failure(rules.FailureReplayDiverged, "%s. %s. If the change is harmless, run `job release --lenient`. %s", problem, advice, UndoneAdvice))

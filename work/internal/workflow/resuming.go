@@ -56,7 +56,7 @@ func (a *Attempt) takeOver() {
 	for _, c := range w.openCalls() {
 		c.run = nil
 	}
-	a.unconfirmed = true
+	a.catchingUp = true
 	w.checkContexts()
 	w.applyAll(a.writes[a.resumedAt:])
 	switch fault := w.fault.Load(); {
@@ -65,7 +65,7 @@ func (a *Attempt) takeOver() {
 	case w.retries:
 		a.Halt(w.ending.Err)
 	default:
-		a.unconfirmed = false
+		a.catchingUp = false
 		return
 	}
 	w.warnings = nil
@@ -78,7 +78,7 @@ func (a *Attempt) NeedsReplay(err error) bool {
 		return false
 	}
 	code := a.host.FailureOf(err).Code
-	return a.unconfirmed || code == rules.FailureReplayDiverged || code == rules.FailureStepChanged
+	return a.catchingUp || code == rules.FailureReplayDiverged || code == rules.FailureStepChanged
 }
 
 // currentValues has the context values of a workflow's latest attempt, such as its span.

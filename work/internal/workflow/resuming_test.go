@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -150,6 +151,27 @@ func TestKeepInMemory_Resumes(t *testing.T) {
 		k.elsewhere(func() { x.await("the retry", func(work.Job) bool { return x.runsOf("slow") == 2 }) })
 		k.ends("1 2 x", 0, 0)
 		x.hasRun("1 2 slow slow x")
+	})
+	inBubble(t, "goroutine_of_an_earlier_step", func(x *fixture) {
+		writesLate := func(ctx context.Context, f *flow) error {
+			time.AfterFunc(2*time.Second, func() { x.contains(errOf(fmt.Fprint(work.Stream(ctx, f.run, "out"), "late")), "already returned") })
+			return nil
+		}
+		k := x.startKeeper(sequence(step("a", writesLate), sleep("t", time.Second), step("b", takes(5*time.Second))))
+		x.send("x")
+		k.ends("1 2 x", 0, 0)
+	})
+	inBubble(t, "child_continued_meanwhile", func(x *fixture) {
+		k := x.startKeeper(func(ctx context.Context, f *flow) error {
+			child := work.Spawn[string](ctx, f.run, "c", "child", "down")
+			return errOf(work.Settle(ctx, child, work.OnSignal[string](ctx, f.run, "go")).Await(ctx))
+		})
+		x.send("x")
+		time.Sleep(5 * time.Second) // the parent sees the failure, but cannot take it yet
+		x.repaired.Store(true)
+		x.must(errOf(x.r.ContinueProcess(x.Context(), x.entries(journal.KindSpawn)[0].Child, registry.Continuation{})))
+		x.signal("go", "")
+		k.ends("1 2 x", 0, 0)
 	})
 	inBubble(t, "failure_elsewhere", func(x *fixture) {
 		k := x.startKeeper(bug(errors.New("bug")))

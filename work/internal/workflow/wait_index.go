@@ -13,8 +13,8 @@ import (
 // Only a signal or the end of a child makes a wait ready sooner than its last check has said. So it is
 // enough to check the waits that those concern, and then the front of a queue. Spec 17.4.
 
-// An attempt builds an index once it has looked at over maxNarrowWaits more than maxWideLooks times. Fewer
-// looks cost less than the index.
+// An attempt builds an index after more than maxWideLooks checks of over maxNarrowWaits waits each. Fewer
+// checks cost less than the index.
 const (
 	maxNarrowWaits = 32
 	maxWideLooks   = 4

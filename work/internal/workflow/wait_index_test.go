@@ -98,6 +98,9 @@ func TestLongWorkflows_CostLinearly(t *testing.T) {
 	for name, start := range map[string]func(x *fixture, count int){
 		"signals_of_one_name": func(x *fixture, count int) {
 			for i := range count {
+				if i == count/2 {
+					x.signal("go", "is skipped")
+				}
 				x.signal("go", i)
 			}
 			x.serve(wide(count, func(ctx context.Context, f *flow, i int) error {

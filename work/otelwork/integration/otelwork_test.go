@@ -234,6 +234,30 @@ var tests = map[string]func(a *application){
 			"  run trip failed declined",
 			"    step pay failed declined")
 	},
+	"the spans of a resumed workflow belong to the current attempt": func(a *application) {
+		work.HandleWorkflow(a.w, "kept", func(ctx context.Context, run *work.Run, _ any) (string, error) {
+			_, _ = work.OnSignal[bool](ctx, run, "first").Await(ctx)
+			_, _ = work.OnSignal[bool](ctx, run, "second").Await(ctx)
+			_, span := a.provider.Tracer("test").Start(ctx, "own")
+			span.End()
+			work.Spawn[string](ctx, run, "child", "unhandled", secret, work.Detached())
+			return secret, do(ctx, run, "pay", nothing)
+		}, work.KeepInMemory())
+		a.start()
+		id := a.submit(a.ctx, "kept").ID
+		for _, name := range []string{"first", "second"} {
+			a.awaits("kept", work.OutcomeWaiting)
+			a.check(work.Signal(a.ctx, a.c, id, name, true))
+		}
+		a.shows(
+			"submit kept",
+			"  run kept waiting",
+			"  run kept waiting",
+			"  run kept completed",
+			"    own",
+			"    submit unhandled",
+			"    step pay completed")
+	},
 	"a suspension is no error, and a replay adds no spans": func(a *application) {
 		a.handle("approval", func(ctx context.Context, run *work.Run) error {
 			err := do(ctx, run, "before", nothing)
