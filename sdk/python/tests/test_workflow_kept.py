@@ -290,13 +290,23 @@ def test_it_holds_neither_a_slot_nor_a_limit_key(trial, kind):
     assert trial.starts["a"] == 3
 
 
-def test_it_can_be_canceled(trial, app):
+def test_it_cleans_up_when_it_is_canceled(trial, app, effects):
+    async def wait(run):
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            await run.step("undo", lambda: effects.append("undo"))
+
+    trial.actions["wait"] = wait
     trial.begin()
+    trial.send("wait")
     trial.client.cancel(trial.job)
     assert failure(app, trial.job).code == "cancelled"
+    assert effects == ["undo"]
+    assert trial.starts["a"] == 4  # the last two are rehearsals
 
 
-def test_it_rehearses_a_continue_with_its_large_input(trial, app):
+def test_it_rehearses_a_continue_with_its_large_input(trial):
     errors = [PermanentError("down")]
 
     def risky():
@@ -307,6 +317,7 @@ def test_it_rehearses_a_continue_with_its_large_input(trial, app):
     trial.actions["risky"] = lambda run: run.step("risky", risky)
     trial.begin("x" * (2 << 20))
     trial.send("risky", outcome="failed")
+    assert trial.starts["a"] == 3  # the last one is the rehearsal
     trial.command("continue")
     assert trial.end() == "1 2 repaired"
 
@@ -334,6 +345,19 @@ def test_a_claim_waits_for_the_response_to_the_suspension(trial, monkeypatch):
     trial.send("3")
     assert trial.end() == "1 2 3 4"
     assert trial.starts["a"] == 2
+
+
+def test_it_is_not_kept_if_a_request_finds_the_job_suspended(trial):
+    def refuse(method, request):
+        if b'"timer_ms"' in request:
+            return 200, {"statuses": [{"state": "suspended", "recorded": []}]}
+        return None
+
+    trial.actions["nap"] = lambda run: run.sleep("nap", 3600)
+    trial.url = trial.resources.enter_context(proxy(trial.url, intercept=refuse))
+    trial.begin()
+    trial.send("nap")
+    assert trial.closes["a"] == 2
 
 
 def test_it_is_closed_when_it_has_been_idle(trial, monkeypatch):

@@ -6,6 +6,7 @@ import random
 import pytest
 from support import await_suspension, running
 
+from holdfast_sdk import Holdfast
 from holdfast_sdk._workflow.worker_host import WorkerHost
 
 COUNT = 100
@@ -62,18 +63,38 @@ def test_signals_are_delivered_in_their_order(app, kind, requests, names):
 
 
 @pytest.mark.parametrize("as_group", [False, True])
-def test_children(app, kind, as_group):
-    @app.job(f"{kind}-child")
+def test_children_are_listed_again_for_a_suspension(cluster, app, kind, requests, as_group):
+    other = Holdfast(cluster.urls)
+
+    @other.job(f"{kind}-child")
     async def child(run, n: int) -> int:
         return n
 
     @app.workflow(kind, keep_in_memory=True)
     async def job(run, _: None) -> list[int]:
         children = [run.spawn(f"child {n}", child, n) for n in range(COUNT)]
-        return await (run.all(children) if as_group else asyncio.gather(*children))
+        results = run.all(children) if as_group else asyncio.gather(*children)
+        return (await asyncio.gather(results, run.step("busy", int)))[0]
 
     with running(app):
-        assert app.sync.result(app.sync.submit(job, None), timeout=30) == list(range(COUNT))
+        submitted = app.sync.submit(job, None)
+        await_suspension(app, submitted)
+        assert any(request.get("omitted", {}).get("children") for request in requests)
+        with running(other):
+            assert app.sync.result(submitted, timeout=30) == list(range(COUNT))
+
+
+def test_a_large_group_skips_a_signal_that_does_not_decode(app, kind):
+    @app.workflow(kind)
+    async def job(run, _: None) -> list[int]:
+        return await run.all([run.signal(f"part {n}", int) for n in range(COUNT)])
+
+    submitted = app.sync.submit(job, None)
+    app.sync.signal(submitted, "part 5", "five")
+    for n in range(COUNT):
+        app.sync.signal(submitted, f"part {n}", n)
+    with running(app):
+        assert app.sync.result(submitted, timeout=30) == list(range(COUNT))
 
 
 def test_an_older_cluster_gets_all_waits(app, kind, result, requests):

@@ -278,8 +278,8 @@ class Node:
             complete = [*takable, *request["indexed"]]
             complete = [wait for wait in complete if "not_before" not in wait]
             earliest_ms = ready_first(journal, complete, request["until_ms"], now_ms).ready_ms
-            # Only the end of a child that is still running may be unknown.
-            is_unknown = omitted["children"] and earliest_ms > now_ms
+            # A worker cannot know when a child that is still running will end.
+            is_unknown = not status["outlook"] or (omitted["children"] and earliest_ms > now_ms)
             assert is_unknown or first.ready_ms <= earliest_ms, "the first wait was omitted"
         else:
             first = ready_first(journal, takable, request["until_ms"], now_ms)

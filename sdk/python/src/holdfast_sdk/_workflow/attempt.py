@@ -87,7 +87,7 @@ class Attempt:
             if not is_kept:
                 workflow.close()
             self._steps.interrupt_all()
-        if is_kept:  # winding down would leave it the releases of this attempt's permits
+        if is_kept:  # `wind_down` would queue this attempt's permit releases in the workflow
             return RELEASE
         with suppress(Halted):
             await self._writes.leave(await self._steps.wind_down())
@@ -103,7 +103,7 @@ class Attempt:
     def _keep(self) -> bool:
         """Returns whether the cache has taken the workflow."""
         host, job_id = self._host, self._host.lease.job_id
-        if not self._cache or host.ending.get("state") != "suspended":
+        if not self._cache or not self._writes.suspended:
             return False
         if host.functions or self.workflow.fault or host.is_draining():
             return False
@@ -165,7 +165,7 @@ class Attempt:
         workflow, steps = self.workflow, self._steps
         self._check()
         if self._host.lease.job["attempt"] > 1 or self._host.writes or self._continued:
-            steps.inherited = {*workflow.idle.values(), *workflow.given_up}
+            steps.inherited = {*workflow.unstarted.values(), *workflow.given_up}
             await self._recover_commits()
         # They take turns, so that neither fast steps nor frequent signals starve the others.
         order = [self._begin_round, self._ask, self._proceed, self._rest]
@@ -187,7 +187,7 @@ class Attempt:
 
     async def _recover_commits(self) -> None:
         """Precedes any other input, which might give up a SQL step that has committed."""
-        for call in list(self.workflow.idle.values()):
+        for call in list(self.workflow.unstarted.values()):
             run = None if call.given_up or self.workflow.done else self._steps.next_run(call)
             if run and (record := await run.recover()):
                 await self._store([record])
@@ -273,7 +273,7 @@ class Attempt:
             await self._fire(agenda.timer)
         elif question := self._question_for(agenda):
             self._asked = question
-            listing = agenda.lanes.listing(self._writes.now_ms) if agenda.lanes else {}
+            listing = agenda.index.listing(self._writes.now_ms) if agenda.index else {}
             waits = [*listing.get("waits", ()), *agenda.waits]
             listing["waits"] = [wait | self._rejections.get(wait["path"], {}) for wait in waits]
             status = await self._writes.write(question=question | listing)
@@ -309,7 +309,7 @@ class Attempt:
         timer_in = self._timer_at() - now
         suspend = not agenda.busy and timer_in > _SHORT_WAIT_SECONDS
         question = {"waits": agenda.waits, "until_ms": agenda.until_ms, "suspend": suspend}
-        if timer_in <= 0 or (agenda.lanes and agenda.lanes.changed):
+        if timer_in <= 0 or (agenda.index and agenda.index.changed):
             return question
         may_skip_time = agenda.timer and host.lease.job.get("time_skipping")
         if not (agenda.has_waits or suspend or may_skip_time):
@@ -334,9 +334,9 @@ class Attempt:
             each["path"]: rejection_of(workflow.calls[each["path"]], each) for each in offers
         }
         self._rejections = {path: verdict for path, verdict in verdicts.items() if verdict}
-        if agenda.lanes:
-            agenda.lanes.note(status, rejected=bool(self._rejections))
-            if agenda.lanes.changed:
+        if agenda.index:
+            agenda.index.note(status, rejected=bool(self._rejections))
+            if agenda.index.changed:
                 self._host.news.set()
         if any(map(status.get, ("offers", "resolved", "granted", "stale", "timer_due"))):
             self._asked = {}
@@ -382,7 +382,7 @@ class Attempt:
                 return
             for run in startable:
                 self._steps.start(run)
-        for run in self._steps.flagged:
+        for run in self._steps.watched:
             if run in self._steps.running and run.commit and not run.commit.done():
                 run.commit.set_result(None)
                 self._committing = run

@@ -64,7 +64,7 @@ class Execution:
         workflow: Workflow,
         call: Call,
         meter: Meter,
-        flagged: dict["Execution", None],
+        watched: dict["Execution", None],
     ) -> None:
         assert call.body
         self.call = call
@@ -85,7 +85,7 @@ class Execution:
         """A SQL step waits for this before it commits."""
         self._host = host
         self._workflow = workflow
-        self._flagged = flagged
+        self._watched = watched
         self._body = body = call.body
         self._timeout = body.options.get("timeout")
         self._row = body.backend and host.row(self.path, body.backend, self._timeout)
@@ -111,7 +111,7 @@ class Execution:
         self.interrupted = True
         self.interrupted_at = self._host.loop.time()
         if self.task in self._host.functions:
-            self._flagged[self] = None
+            self._watched[self] = None
         if self._cancelable and self.task:
             self._canceled = self.task.cancel()
         if self.commit:
@@ -271,7 +271,7 @@ class Execution:
         """Returns once no input can give up the step before its outcome is delivered."""
         self.check_awaited()
         self.commit = self._host.loop.create_future()
-        self._flagged[self] = None
+        self._watched[self] = None
         self._host.news.set()
         await self.commit
 

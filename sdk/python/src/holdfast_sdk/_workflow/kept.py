@@ -5,16 +5,19 @@ from contextvars import copy_context
 from typing import Any
 
 from .. import codes
-from .._errors import fault
-from .._values.codec import Large, Message, dumps
+from .._values.codec import Large, Message
 from .host import Host
 from .replay import Replay
 from .run import WorkflowRun
-from .values import stored_size
 
 _WORKFLOW_BYTES = 16 << 10
 _CALL_BYTES = 1 << 10
 _WRITE_BYTES = 512
+
+
+def _size_of(outcome: Message) -> int:
+    large = outcome.get("large_value")
+    return int(large["size"]) if large else len(str(outcome.get("value")))
 
 
 class Kept:
@@ -26,13 +29,13 @@ class Kept:
         self._host = host
         self._applied = 0
         """How many writes the workflow had got when it was suspended."""
-        self._value_bytes = len(input.text if isinstance(input, Large) else dumps(input))
+        self._value_bytes = len(input.text if isinstance(input, Large) else str(input))
 
     def pause(self, host: Host) -> None:
         """Follows a suspension. The write of that request has not been applied."""
         calls, writes = host.journal.calls, host.writes
         for write in writes[self._applied :]:
-            self._value_bytes += sum(stored_size(calls.get(path, {})) for path in write["inputs"])
+            self._value_bytes += sum(_size_of(calls.get(path, {})) for path in write["inputs"])
         entry_bytes = len(calls) * _CALL_BYTES + len(writes) * _WRITE_BYTES
         self.size = _WORKFLOW_BYTES + entry_bytes + self._value_bytes
         self._applied = len(writes)
@@ -58,17 +61,16 @@ class Kept:
     async def catch_up(self, host: Host) -> None:
         """Delivers the inputs that other workers have stored meanwhile."""
         replay, workflow = self.replay, self.replay.workflow
-        if workflow.lanes:  # only the new pages have the IDs of its latest children
-            workflow.lanes.note(self._host.ending)
+        if workflow.index:  # only the new pages have the IDs of its latest children
+            workflow.index.note(self._host.ending)
         for call in filter(None, map(workflow.call_at, host.paths_read)):
             if call.path in workflow.open:
                 workflow.check_pending(call)
-        replay.mismatch = ""
         workflow.replaying = len(host.writes) > self._applied
+        replay.resumed = True
         await replay.run(host.writes[self._applied :], live=True)
-        # Even in a lenient job, since a replay from the start may well fit the journal.
-        if problem := replay.mismatch or (workflow.fault or {}).get("message"):
-            workflow.fault = fault(codes.REPLAY_DIVERGED, problem)
+        if workflow.fault:  # whatever it is, a replay from the start may not have it
+            workflow.fault["code"] = codes.REPLAY_DIVERGED
 
     def close(self) -> None:
         self.replay.workflow.close()

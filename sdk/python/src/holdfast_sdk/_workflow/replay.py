@@ -60,6 +60,8 @@ class Replay:
         """The last turn that a write describes."""
         self.mismatch = ""
         """The first difference from the journal."""
+        self.resumed = False
+        """The workflow is that of an earlier attempt."""
         self.download = download
         self._version = str(version)
         self._without = without
@@ -200,6 +202,9 @@ class Replay:
     def diverge(self, problem: str, advice: str = _CALLS_ADVICE) -> None:
         workflow = self.workflow
         self.mismatch = self.mismatch or problem
+        if self.resumed:  # even in a lenient job, since a replay from the start may well fit
+            workflow.fail(codes.REPLAY_DIVERGED, problem)
+            return
         if not workflow.strict:
             workflow.warn(codes.REPLAY_DIVERGED, problem)
             return

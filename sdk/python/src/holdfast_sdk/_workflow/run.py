@@ -33,7 +33,7 @@ from .._leasing.text import Stream, Writer
 from .._runtime.blocks import contextmanager
 from .._runtime.lazy import Lazy
 from .._sql.backend import Backend
-from .._values.codec import Duration, Message, adapter_for, encode, milliseconds, seconds
+from .._values.codec import Duration, Message, adapter_for, dumps, encode, milliseconds, seconds
 from . import groups, values
 from .arguments import bound_to, copy_bound, copy_of, digest_of
 from .calls import Body, Call
@@ -401,7 +401,8 @@ class WorkflowRun:
                 if len(self._sizes) >= _LONG_CALLS:
                     break
                 if call["done"] and path not in self._sizes:
-                    self._sizes[path] = values.stored_size(call)
+                    large = call.get("large_value")
+                    self._sizes[path] = large["size"] if large else len(dumps(call.get("value")))
             return len(self._sizes) >= _LONG_CALLS or sum(self._sizes.values()) >= _LONG_BYTES
 
         return await self.step(name, is_long)

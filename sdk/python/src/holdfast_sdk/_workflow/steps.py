@@ -22,7 +22,7 @@ class Steps:
         """Their outcomes have yet to be stored."""
         self.unwinding: dict[Execution, None] = {}
         """These have been given up, and their functions have neither returned nor hung."""
-        self.flagged: dict[Execution, None] = {}
+        self.watched: dict[Execution, None] = {}
         """The runs whose tasks are not done, and that were interrupted or have asked to commit."""
         self.inherited: set[Call] = set()
         """The calls whose functions an earlier attempt may have started."""
@@ -43,7 +43,7 @@ class Steps:
         if not path or journal.done(path):
             return None
         meter = Meter(path, call.body.needs, self._numbers)
-        self._current[call] = Execution(self._host, self._workflow, call, meter, self.flagged)
+        self._current[call] = Execution(self._host, self._workflow, call, meter, self.watched)
         return self._current[call]
 
     def run_at(self, path: str) -> Execution | None:
@@ -57,7 +57,7 @@ class Steps:
     def start(self, run: Execution) -> None:
         def finish(task: asyncio.Task[None]) -> None:
             del self._host.functions[task]
-            self.flagged.pop(run, None)
+            self.watched.pop(run, None)
             self.undos.given_up.pop(run, None)
             self._host.news.set()
             if run not in self.running:
@@ -72,7 +72,7 @@ class Steps:
         task.add_done_callback(finish)
         self._host.functions[task] = run.path
         self.running[run] = None
-        del self._workflow.idle[run.call.path]
+        del self._workflow.unstarted[run.call.path]
 
     def settle(self, run: Execution) -> Message:
         """Returns the record of a finished run. The step then gets another run if it needs one."""
@@ -80,7 +80,7 @@ class Steps:
         del self.finished[run]
         del self._current[run.call]
         if run.call.path in self._workflow.open:
-            self._workflow.idle[run.call.path] = run.call
+            self._workflow.unstarted[run.call.path] = run.call
         run.task = None  # the task's context has the run, which would be a reference cycle
         if "sent_within_ms" in run.record:  # it has no room for a settlement
             self._release(run)
@@ -95,7 +95,7 @@ class Steps:
 
     def stop_given_up(self) -> None:
         """Interrupts the calls that were given up, and records them once their functions end."""
-        if self._workflow.given_up or self.unwinding or (self.flagged and self._interrupted()):
+        if self._workflow.given_up or self.unwinding or (self.watched and self._interrupted()):
             self._unwind()
         self.undos.update()
 
@@ -123,7 +123,7 @@ class Steps:
     def _interrupted(self) -> list[Execution]:
         return [
             run
-            for run in self.flagged
+            for run in self.watched
             if run.interrupted and run.task and not run.returned and run not in self._hung
         ]
 

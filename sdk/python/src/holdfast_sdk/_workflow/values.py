@@ -6,7 +6,7 @@ from .. import codes
 from .._errors import StepError, text_of
 from .._jobs.defaults import with_recorded_defaults
 from .._jobs.options import JobDefinition, check_input
-from .._values.codec import Message, decode, dumps, encode, field_for, is_verbatim, plain, shape_for
+from .._values.codec import Message, decode, encode, field_for, is_verbatim, plain, shape_for
 from .._values.iterators import drain
 from .._values.renames import COMPLETE, find_renamed
 from .._values.round_trip import check, conversions_in
@@ -33,12 +33,6 @@ def value_of(workflow: Workflow, call: Call) -> Any:
     except Exception as error:
         message = f"the recorded value of {call.path!r} does not fit its type, so correct the type"
         workflow.abort(codes.STEP_CHANGED, f"{message}: {text_of(error)}")
-
-
-def stored_size(entry: Message) -> int:
-    """Returns the bytes of the value of a JobCall."""
-    large = entry.get("large_value")
-    return int(large["size"]) if large else len(dumps(entry.get("value")))
 
 
 def read(workflow: Workflow, path: str, data: Any, annotation: Any, hints: Message) -> Any:

@@ -8,8 +8,8 @@ from .._values.codec import Message, decode
 from .calls import Call, Waiter
 from .execution import Execution
 from .host import Host
-from .lanes import Lanes
 from .steps import Steps
+from .wait_index import WaitIndex
 from .workflow import Workflow
 
 # Every settlement repeats the waits, so a wide job sends only the oldest of those that are alike.
@@ -23,7 +23,7 @@ class Agenda:
 
     def __init__(self, host: Host, workflow: Workflow, steps: Steps) -> None:
         self.waits: list[Message] = []
-        self.lanes: Lanes | None = None
+        self.index: WaitIndex | None = None
         """If it is set, it has the timers, signal waits and children, which `waits` then lacks."""
         self.startable: list[Execution] = []
         has_runs = bool(steps.running or steps.finished or steps.unwinding)
@@ -46,19 +46,18 @@ class Agenda:
                 self.busy = True  # it has yet to get its number
             else:
                 self._add_wait(call)
-        self.has_waits = bool(self.waits or self.lanes)
+        self.has_waits = bool(self.waits or self.index)
 
     def _choose_calls(self) -> Iterable[Call]:
         workflow = self._workflow
         if len(workflow.open) <= _MAX_REPEATED:
             return workflow.open.values()
         may_omit = self._host.lease.job["workflow"].get("may_omit_waits")
-        holds_items = any(slots.held or slots.has_queue for slots in workflow.maps)
-        if len(workflow.waiting) <= _MAX_REPEATED or not may_omit or holds_items:
-            return [*workflow.waiting.values(), *workflow.idle.values()]
-        workflow.lanes = workflow.lanes or Lanes(workflow.journal, workflow.waiting.values())
-        self.lanes = workflow.lanes
-        return workflow.idle.values()
+        if len(workflow.waiting) <= _MAX_REPEATED or not may_omit or workflow.holds_items():
+            return [*workflow.waiting.values(), *workflow.unstarted.values()]
+        workflow.index = workflow.index or WaitIndex(workflow.journal, workflow.waiting.values())
+        self.index = workflow.index
+        return workflow.unstarted.values()
 
     def _add_run(self, run: Execution) -> None:
         if run.task:

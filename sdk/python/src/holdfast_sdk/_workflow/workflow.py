@@ -28,8 +28,8 @@ from .arguments import MAX_SUBSETS, Fields, added_fields
 from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
-from .lanes import Lanes
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
+from .wait_index import WaitIndex
 
 _MAX_CANCELS = 100
 
@@ -84,9 +84,9 @@ class Workflow:
         """The calls that some branch is awaiting."""
         self.waiting: dict[str, Call] = {}
         """The open timers, signal waits and children."""
-        self.lanes: Lanes | None = None
+        self.index: WaitIndex | None = None
         """An index of those, from when they were first too many for a request."""
-        self.idle: OrderedDict[str, Call] = OrderedDict()
+        self.unstarted: OrderedDict[str, Call] = OrderedDict()
         """The open steps and questions, except from a function's start until it is settled."""
         self.first_context = contextvars.copy_context()
         """That of the attempt which has started it, with what middleware has set."""
@@ -95,6 +95,7 @@ class Workflow:
         self.coroutines: list[tuple[object, Any]] = []
         """The calls that it has to await, with their names."""
         self.maps: list[Slots] = []
+        self._has_held_items = False
         self.cancel_reason: str | None = None
         self.canceled_at: float | None = None
         self.continue_sequence = 0
@@ -190,10 +191,15 @@ class Workflow:
             if raised_by_signal(error):
                 raise
             self.fail(codes.HANDLER_FAILED, f"a task raised {error!r}")
+        if not self._has_held_items:  # each of thousands of items may have a map
+            return
         for slots in reversed(self.maps):  # inner ones first
             # A held item may have a lock for which the items with the slots are waiting.
             while slots.has_queue and not self._awaits_input(slots):
                 slots.resume_next()
+
+    def holds_items(self) -> bool:
+        return self._has_held_items and any(slots.held or slots.has_queue for slots in self.maps)
 
     def _awaits_input(self, slots: Slots) -> bool:
         """Reports whether an item with a slot does. Any other branch may be waiting for ever."""
@@ -209,6 +215,7 @@ class Workflow:
     def close(self) -> None:
         """Unwinds the tasks. Their further calls block, so nothing that they do has an effect."""
         self.loop.closed = self.replaying = True
+        self.index = None
         for _ in range(_MAX_CANCELS):
             if not self.loop.tasks:
                 break
@@ -231,8 +238,8 @@ class Workflow:
         call.body = call.body and call.body.without_args()  # they may be large
         call.turn = self.loop.turn
         for waiter in call.waiters:
-            if self.lanes and call.path in self.waiting:
-                self.lanes.remove(call, waiter)
+            if self.index and call.path in self.waiting:
+                self.index.remove(call, waiter)
             waiter.remaining -= 1
             over = not waiter.remaining or (call.failed and not waiter.settle)
             if over and not waiter.future.done():
@@ -247,6 +254,7 @@ class Workflow:
 
     def withdraw(self, path: str) -> None:
         if item := self.item_of(path):
+            self._has_held_items = True
             item.hold(self.loop.turn)
 
     def resume(self, turns: set[int]) -> None:
@@ -318,8 +326,8 @@ class Workflow:
         finally:
             for call in calls:
                 del call.waiters[waiter]
-                if self.lanes and call.path in self.waiting:
-                    self.lanes.remove(call, waiter)
+                if self.index and call.path in self.waiting:
+                    self.index.remove(call, waiter)
                 if not call.waiters:
                     self._close_call(call)
 
@@ -336,20 +344,22 @@ class Workflow:
         call.waiters[waiter] = None
         self.open[call.path] = call
         if call.body:
-            self.idle[call.path] = call
+            self.unstarted[call.path] = call
         else:
             self.waiting[call.path] = call
-            if self.lanes:
-                self.lanes.add(call, waiter)
+            if self.index:
+                self.index.add(call, waiter)
         self.check_pending(call)
 
     def _close_call(self, call: Call) -> None:
-        for calls in (self.open, self.waiting, self.idle, self.pending):
+        for calls in (self.open, self.waiting, self.unstarted, self.pending):
             calls.pop(call.path, None)
 
     def check_pending(self, call: Call) -> None:
         """Makes an open call pending if its outcome is stored."""
         if call.path not in self.pending and (outcome := self.stored_outcome(call)):
+            if not self.pending:  # a replay pops nothing
+                self._pending_heap.clear()
             self.pending[call.path] = call
             heapq.heappush(self._pending_heap, (outcome["sequence"], call.path))
 

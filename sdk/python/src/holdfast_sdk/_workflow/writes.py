@@ -41,6 +41,8 @@ class Writes:
     def __init__(self, host: Host, replay: Replay, steps: Steps, started_ms: int) -> None:
         self.now_ms: int = host.lease.job["workflow"]["now_ms"]
         """The cluster's time in the latest response."""
+        self.suspended = False
+        """The latest request has suspended the job, and its records are stored."""
         self._heard_at = host.loop.time()
         self._host = host
         self._replay = replay
@@ -128,6 +130,9 @@ class Writes:
         request["cleaning_up"] = self._workflow.cancel_reason is not None
         large = next(filter(None, map(_large_in, records)), None)
         status = await host.advance(request, large, self._is_repeatable(request))
+        if status["state"] == "suspended" and request.get("suspend"):
+            # A delayed copy of an earlier request may have suspended the job instead.
+            self.suspended = len(status.get("recorded", ())) == len(records)
         if status["state"] != "running":
             self._note_end(status)
             raise Halted

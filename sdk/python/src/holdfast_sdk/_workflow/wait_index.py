@@ -48,7 +48,7 @@ def _decrement(counts: Counter[_Lane], lane: _Lane) -> None:
         del counts[lane]
 
 
-class Lanes:
+class WaitIndex:
     def __init__(self, journal: Journal, calls: Iterable[Call]) -> None:
         self.changed = False
         """The next listing would differ from the latest."""
