@@ -48,14 +48,13 @@ func (s *state) finishedSince(causeID string, ms uint64) (ids []string, ok bool)
 	return ids, true
 }
 
-// ChildrenFinishedSince visits the spawned children that have finished since the state had a revision and
-// a clock, and perhaps some of that same millisecond. It returns false if it cannot tell which they are.
-func (v View) ChildrenFinishedSince(parentID string, revision, clockMs uint64, visit func(id string, endedAtMs uint64, succeeded bool)) bool {
-	ids, ok := v.state.finishedSince(parentID, clockMs)
+// ChildrenFinishedSince visits the children that have finished since a position, and perhaps some just
+// before it. It returns false if it cannot tell which they are.
+func (v View) ChildrenFinishedSince(parentID string, since Position, visit func(id string, failed bool)) bool {
+	ids, ok := v.state.finishedSince(parentID, since.ClockMs)
 	for _, id := range ids {
-		if p, _ := v.state.processes.Get(id); p.parent != nil && p.revision > revision {
-			visit(id, p.endedAtMs(), p.succeeded())
-		}
+		p, _ := v.state.processes.Get(id)
+		visit(id, !p.succeeded())
 	}
-	return ok && clockMs <= v.state.ClockMs
+	return ok && since.ClockMs <= v.state.ClockMs
 }

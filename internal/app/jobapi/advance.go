@@ -47,7 +47,8 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, one := range in.Attempts {
 		leases[i] = one.Lease
-		if len(one.Records) > rules.MaxRecords || max(len(one.Waits), len(one.OnSuspend)) > rules.MaxWaits {
+		changes := max(len(one.WaitChanges.GetAdded()), len(one.WaitChanges.GetRemoved()), len(one.WaitChanges.GetRejected()))
+		if len(one.Records) > rules.MaxRecords || max(len(one.Waits), len(one.OnSuspend), changes) > rules.MaxWaits {
 			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
 		}
 		for _, r := range one.Records {
@@ -89,7 +90,7 @@ func (d *advance) run(ctx context.Context) error {
 		}
 	}
 	for try := 1; ; try++ {
-		if try > 1 || d.in.Omitted != nil || slices.ContainsFunc(d.in.Waits, isNoPermit) || slices.ContainsFunc(d.in.Records, needsJournal) {
+		if try > 1 || d.in.WaitChanges != nil || slices.ContainsFunc(d.in.Waits, isNoPermit) || slices.ContainsFunc(d.in.Records, needsJournal) {
 			if err := d.loadJournal(ctx); err != nil {
 				return err
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// journalCache retains parsed journals, so that a request parses only the events that are new. It holds
-// nothing that the state does not, and every use checks it against the state.
+// journalCache retains parsed journals, so that a request parses only the events that are new. Every use
+// checks it against the state. It holds nothing else but waits, which their workers can send again.
 type journalCache struct {
 	node *cluster.Node
 	// mu lets concurrent requests for a job that is not cached share one journal.
@@ -66,7 +66,9 @@ type journalIndex struct {
 	lastProgress uint64
 	// answered has the numbers of the closed questions, by the hash of the value that closed them.
 	answered map[[sha256.Size]byte][]uint64
-	bytes    int
+	// waits has those that workers can change, oldest first.
+	waits []*retainedWaits
+	bytes int
 }
 
 // journalBytes and entryBytes are the memory of an empty journal, and of an entry without its texts.

@@ -58,9 +58,6 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 			attempt.TracebackHint = attempt.Traced
 			attempt.ClusterId = position.ClusterID
 			attempt.TimeSkipping = s.skipper != nil
-			if attempt.Workflow != nil && position.Format >= omittedWaitsFormat {
-				attempt.Workflow.MayOmitWaits = new(true)
-			}
 			out.Attempts = append(out.Attempts, attempt)
 		}
 	}

@@ -41,8 +41,8 @@ type suspension struct {
 	began   time.Time
 	// wokenByMember means that a part of a workflow's group has become ready, which leaves no entry.
 	wokenByMember bool
-	// outlook is nil unless the request may omit waits.
-	outlook *pb.JobOutlook
+	// retained is nil unless the request has wait_changes.
+	retained *retainedWaits
 }
 
 func (d *advance) newSuspension() *suspension {
@@ -92,18 +92,11 @@ func (s *suspension) settle(ctx context.Context) error {
 	case s.stop().Immediate(&s.job):
 		s.closeJournal()
 		return s.complete(ctx, s.stoppedOutput(true))
-	case len(s.outlook.GetSignals()) > 0: // they may be for omitted waits, and would not wake the job
-		s.status.RecheckMs = 1
-		return nil
-	case s.in.Omitted.GetChildren():
-		s.askForChildren()
-		return nil
 	case len(s.backoffs) > 0 && !s.progressed && !s.wokenByMember && s.any.WokenByOperator(&s.job, s.replay.Journal, s.stop()):
-		if s.in.Omitted.GetCursor() != "" { // the member of an omitted group may have woken the job
-			s.askForAllWaits()
-			return nil
-		}
 		return s.resolve(ctx, nil, s.backoffs)
+	}
+	if s.retained != nil {
+		s.any.Add(s.retained.Suspend())
 	}
 	s.closeJournal()
 	err := s.park(ctx, s.any.Parking(s.read, s.in.Provisional))
@@ -116,7 +109,7 @@ func (s *suspension) settle(ctx context.Context) error {
 
 func (s *suspension) recheckMs() uint64 {
 	ms := uint64(maxRecheckMs)
-	if s.any.Listens() || len(s.any.Children) > 0 || s.in.Omitted.GetChildren() {
+	if s.any.Listens() || len(s.any.Children) > 0 || s.retained != nil && s.retained.AwaitedChildren() > 0 {
 		ms = max(pollMs, pollShare*uint64((time.Since(s.began)+s.loading).Milliseconds()))
 	}
 	if s.skipper != nil { // a timer may be due at any moment

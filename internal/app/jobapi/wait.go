@@ -51,10 +51,10 @@ func recorded(entry *journal.Entry, ready journal.Readiness) progress {
 
 // wait resolves the waits of a request, and suspends the job if none is over.
 func (d *advance) wait(ctx context.Context) error {
-	d.nowMs = d.node.NowMs()
 	if d.isWorkflow() {
 		return d.waitInWorkflow(ctx)
 	}
+	d.nowMs = d.node.NowMs()
 	pending := d.newSuspension()
 	var over []progress
 	var notes []journal.Write

@@ -2,11 +2,13 @@ package jobapi
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -21,21 +23,26 @@ type workflowWaits struct {
 	permits []*pb.JobWait
 	// over has those that the worker gets as resolved.
 	over []progress
+	// earliest has those of the retained waits that were ready first.
+	earliest []*jobs.WorkflowWait
 }
 
 type openWait struct {
 	request *pb.JobWait
-	// index is its position in the request.
-	index int
 	progress
 }
 
 // waitInWorkflow responds to the waits of a workflow, and suspends it if none is ready.
 func (d *advance) waitInWorkflow(ctx context.Context) error {
-	pending := d.newSuspension()
-	if err := pending.beginOutlook(ctx); err != nil {
+	var position fsm.Position
+	if err := d.node.Read(ctx, func(v fsm.View) { position = v.Position() }); err != nil {
 		return err
 	}
+	if position.Format >= retainedWaitsFormat {
+		d.status.WaitToken = new("")
+	}
+	d.nowMs = d.node.NowMs()
+	pending := d.newSuspension()
 	if d.replay != nil { // a signal may have come in time while a long journal was parsed
 		if err := d.updateJournal(ctx); err != nil {
 			return err
@@ -48,16 +55,22 @@ func (d *advance) waitInWorkflow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	arrivals, err := pending.addArrivals(ctx)
-	if err != nil || d.status.Outlook != nil { // the worker has to list all its waits
-		return err
+	if d.in.WaitChanges != nil {
+		pending.retained, err = d.findWaits(ctx, position)
+		if pending.retained == nil {
+			d.status.RecheckMs = 1
+			return err
+		}
+		if err := pending.checkRetained(ctx, &waits); err != nil {
+			return err
+		}
 	}
 	// This follows the reads of the children, whom a cancellation ends too.
 	if err := d.refresh(ctx); err != nil || d.hasNewsOfStop() {
 		d.status.RecheckMs = pollMs
 		return err
 	}
-	d.offerFirst(waits.open, arrivals, pending)
+	d.offerFirst(waits.earliest, waits.open, pending)
 	if len(waits.permits) > 0 {
 		denied, err := d.acquire(ctx, waits.permits, pending)
 		if err != nil {
@@ -82,9 +95,9 @@ func (d *advance) waitInWorkflow(ctx context.Context) error {
 func (d *advance) skipRejected(ctx context.Context) error {
 	var writes []journal.Write
 	seen := make(map[journal.Path]bool)
-	for _, w := range d.in.Waits {
+	for _, w := range slices.Concat(d.in.Waits, d.in.WaitChanges.GetRejected()) {
 		path := journal.Path(w.Path)
-		if w.Rejection == "" || w.Permit != nil || w.NotBefore != "" || seen[path] || d.replay.Outcome(path) != nil {
+		if w.Rejection == "" || w.Permit != nil || seen[path] || d.replay.Outcome(path) != nil {
 			continue
 		}
 		seen[path] = true
@@ -124,15 +137,7 @@ func (d *advance) checkWorkflowWaits(ctx context.Context) (waits workflowWaits, 
 		group uint32
 	}
 	seen := make(map[member]bool, len(d.in.Waits))
-	for i, w := range d.in.Waits {
-		if w.NotBefore != "" {
-			p, err := d.checkPlaceholder(w)
-			if err != nil {
-				return waits, err
-			}
-			waits.open = append(waits.open, openWait{w, i, p})
-			continue
-		}
+	for _, w := range d.in.Waits {
 		path := journal.Path(w.Path)
 		if seen[member{path, w.Group}] {
 			continue
@@ -142,38 +147,40 @@ func (d *advance) checkWorkflowWaits(ctx context.Context) (waits workflowWaits, 
 			waits.permits = append(waits.permits, w)
 			continue
 		}
-		p, err := d.check(ctx, path)
+		p, err := d.checkOpen(ctx, path, &waits)
 		if err != nil {
 			return waits, err
 		}
-		if p.Outcome != nil && !p.canBeTaken() {
-			waits.over = append(waits.over, p)
-			p = progress{} // its group is not ready before the worker has acted on this
-		}
-		waits.open = append(waits.open, openWait{w, i, p})
+		waits.open = append(waits.open, openWait{w, p})
 	}
 	return waits, nil
+}
+
+// checkOpen is like check, but moves the progress of a wait that needs no take to those that are over.
+func (d *advance) checkOpen(ctx context.Context, path journal.Path, waits *workflowWaits) (progress, error) {
+	p, err := d.check(ctx, path)
+	if p.Outcome != nil && !p.canBeTaken() {
+		waits.over = append(waits.over, p)
+		p = progress{} // its group is not ready before the worker has acted on this
+	}
+	return p, err
 }
 
 // canBeTaken reports whether the wait is ready, and its outcome is not stored yet.
 func (p *progress) canBeTaken() bool { return len(p.writes) > 0 && endsWait(p.Outcome) }
 
 // offerFirst adds what was ready first to the status, and what is not ready to pending.
-func (d *advance) offerFirst(open []openWait, arrivals []*jobs.WorkflowWait, pending *suspension) {
+func (d *advance) offerFirst(earliest []*jobs.WorkflowWait, open []openWait, pending *suspension) {
 	awaited := make([]*jobs.WorkflowWait, len(open))
 	for i, w := range open {
 		awaited[i] = &jobs.WorkflowWait{WaitState: w.WaitState, Group: w.request.Group, Settle: w.request.Settle, ResultBytes: w.resultBytes}
-		awaited[i].Omitted = w.request.NotBefore != ""
 	}
-	ready, timerDue := jobs.ReadyFirst(d.replay, append(arrivals, awaited...), d.in.UntilMs, d.nowMs)
+	ready, timerDue := jobs.ReadyFirst(d.replay, append(earliest, awaited...), d.in.UntilMs, d.nowMs)
 	if timerDue {
 		d.status.TimerDue = &timerDue
 	}
 	d.addOffers(ready)
 	pending.more = timerDue || len(ready) > 0
-	if pending.outlook != nil {
-		pending.addOutlook(open, awaited, ready)
-	}
 	pending.any.Add(jobs.Condition{UntilMs: d.in.UntilMs})
 	for i, w := range open {
 		if awaited[i].Outcome == nil {

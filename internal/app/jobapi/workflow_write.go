@@ -39,8 +39,6 @@ func checkTurns(in *pb.JobAdvance) error {
 		callsBytes += len(text)
 	}
 	switch {
-	case len(in.Omitted.GetSignals()) > registry.MaxParkedNames:
-		return invalid("omitted.signals", "a request can name %d signals", registry.MaxParkedNames)
 	case in.Turns == nil:
 	case in.Turns.Write == 0:
 		return invalid("turns.write", "the writes of an attempt are counted from 1")
@@ -70,7 +68,7 @@ func checkTurns(in *pb.JobAdvance) error {
 }
 
 func hasWaits(in *pb.JobAdvance) bool {
-	return len(in.Waits) > 0 || in.UntilMs > 0 || in.Omitted != nil
+	return len(in.Waits) > 0 || in.UntilMs > 0 || in.WaitChanges != nil
 }
 
 // checkSort fails a job whose worker runs it with the other sort of handler.
@@ -78,8 +76,8 @@ func (d *advance) checkSort() error {
 	ofWorkflow := func(r *pb.JobRecord) bool { return r.Digest != "" || r.GetInterrupted().GetTurn() > 0 }
 	isSelect := func(w *pb.JobWait) bool { return len(w.Members) > 0 }
 	switch in := d.in; {
-	case !d.isWorkflow() && (in.Turns != nil || in.UntilMs > 0 || in.Omitted != nil || slices.ContainsFunc(in.Records, ofWorkflow)):
-		return jobs.Fatal(rules.FailureInvalidStep, "the job is not a workflow, so its worker must not send turns, until_ms, omitted, digest or turn")
+	case !d.isWorkflow() && (in.Turns != nil || in.UntilMs > 0 || in.WaitChanges != nil || slices.ContainsFunc(in.Records, ofWorkflow)):
+		return jobs.Fatal(rules.FailureInvalidStep, "the job is not a workflow, so its worker must not send turns, until_ms, wait_changes, digest or turn")
 	case d.isWorkflow() && (len(in.Trace) > 0 || in.Provisional || slices.ContainsFunc(in.Waits, isSelect)):
 		return jobs.Fatal(rules.FailureInvalidStep, "the job is a workflow, so its worker must not send trace, provisional or members")
 	}

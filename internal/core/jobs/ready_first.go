@@ -20,8 +20,6 @@ type WorkflowWait struct {
 	Settle bool
 	// ResultBytes is the size of a finished child's result.
 	ResultBytes int
-	// Omitted makes it the placeholder for waits that are not listed, none of which is ready before its Readiness.
-	Omitted bool
 }
 
 func (w *WorkflowWait) takesSignal() bool {
@@ -35,11 +33,10 @@ func (w *WorkflowWait) valueBytes() int {
 	return w.ResultBytes
 }
 
-// candidate is a single wait or a group that is ready. The unnamed timer and a placeholder have no offers.
+// candidate is a single wait or a group that is ready. That of the unnamed timer has no offers.
 type candidate struct {
 	journal.Readiness
-	offers  []*WorkflowWait
-	omitted bool
+	offers []*WorkflowWait
 }
 
 func (c candidate) isSingleChild() bool {
@@ -52,7 +49,7 @@ func (c candidate) isSingleChild() bool {
 
 // ReadyFirst returns the waits whose outcomes the workflow gets next, or reports that its unnamed timer
 // is due instead. untilMs is 0 if it has none. The members of a group need distinct signals, so their
-// states may change. It returns neither if a placeholder is first.
+// states may change.
 func ReadyFirst(replay *journal.Replay, waits []*WorkflowWait, untilMs, nowMs uint64) (offers []*WorkflowWait, timerDue bool) {
 	ready := candidates(replay, waits)
 	if untilMs > 0 && untilMs <= nowMs {
@@ -67,7 +64,7 @@ func ReadyFirst(replay *journal.Replay, waits []*WorkflowWait, untilMs, nowMs ui
 	for i := 1; i < len(ready) && ready[0].isSingleChild() && ready[i].isSingleChild(); i++ {
 		offers = append(offers, ready[i].offers...)
 	}
-	return limitOffers(offers), len(offers) == 0 && !ready[0].omitted
+	return limitOffers(offers), len(offers) == 0
 }
 
 // candidates returns what is ready, in the order of the waits.
@@ -78,10 +75,8 @@ func candidates(replay *journal.Replay, waits []*WorkflowWait) (ready []candidat
 	}
 	for _, w := range waits {
 		switch members := groups[w.Group]; {
-		case w.Omitted:
-			ready = append(ready, candidate{Readiness: w.Readiness, omitted: true})
 		case w.Group == 0 && w.Outcome != nil:
-			ready = append(ready, candidate{Readiness: w.Readiness, offers: []*WorkflowWait{w}})
+			ready = append(ready, candidate{w.Readiness, []*WorkflowWait{w}})
 		case w.Group > 0 && w == members[0]:
 			assignSignals(replay, members)
 			if group, ok := checkGroup(members); ok {
