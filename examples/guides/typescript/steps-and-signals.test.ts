@@ -48,8 +48,8 @@ const track = app.workflow("track", async (run, parcel: string) => {
   // endregion
 });
 
+// region cart
 const cart = app.workflow("shopping-cart", { keepInMemory: true }, async (run) => {
-  // region cart
   const items: string[] = [];
   for (let turn = 0; ; turn++) {
     const next = await run.scope(`turn ${turn}`, () =>
@@ -58,8 +58,8 @@ const cart = app.workflow("shopping-cart", { keepInMemory: true }, async (run) =
     if (next.key === "checkout") return items;
     items.push(next.value);
   }
-  // endregion
 });
+// endregion
 
 function payByCard(order: Order): string {
   throw new PermanentError("declined", `${order.cents} is over the limit`);

@@ -24,13 +24,13 @@ test("generated workflows leave the same journals if workers keep them in memory
   assert.ok(counts.has("resumes") && counts.has("resumes after other workers"));
 });
 
-test("generated workflows survive faults if their requests omit waits", async () => {
+test("generated workflows survive faults if the node retains their waits", async () => {
   const counts = new Counts();
   for (const seed of seeds) {
-    const scenario = { ...scenarioOf(programOf(seed)), omitsWaits: true, keepers: seed % 3 };
+    const scenario = { ...scenarioOf(programOf(seed)), retainsWaits: true, keepers: seed % 3 };
     await playWithFaults(scenario, seed, { stride: 0, mixes: 1, counts });
   }
-  assert.ok(counts.has("placeholders") && counts.has("omitted children"));
+  assert.ok(counts.has("requests with changes"));
 });
 
 test("the journals of an earlier engine replay", async () => {

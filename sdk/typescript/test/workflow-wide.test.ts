@@ -1,11 +1,12 @@
-// Workflows with many open waits, whose requests omit most of them. Spec 17.4.
+// Workflows with many open waits, whose requests have only the changes. Spec 17.4.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WorkflowRun } from "holdfast-sdk";
 import { z } from "zod";
 import { Fixture, proxy } from "./helpers.js";
-import { dayMs, decline, Harness } from "./workflow-helpers.js";
+import { dayMs, decline, Harness, stall } from "./workflow-helpers.js";
 import { Heap } from "./workflow-simulation/engine.js";
+import type { Advance } from "./workflow-simulation/node.js";
 import { Random, range } from "./workflow-simulation/random.js";
 
 const h = new Harness();
@@ -22,9 +23,12 @@ async function branches(run: WorkflowRun, wait: (index: number) => PromiseLike<u
 
 test("a wide workflow lists a few waits for each input", async (t) => {
   let listed = 0;
-  const url = await proxy(t, h.node, ({ method, body, forward }) => {
-    const { attempts = [] } = (method === "AdvanceJobs" ? JSON.parse(body) : {}) as { attempts?: { waits?: [] }[] };
-    for (const { waits = [] } of attempts) listed += waits.length;
+  let repeats = false;
+  const url = await proxy(t, h.node, async ({ method, body, forward }) => {
+    const { attempts = [] } = (method === "AdvanceJobs" ? JSON.parse(body) : {}) as { attempts?: Advance[] };
+    for (const { waits = [], wait_changes } of attempts) listed += waits.length + (wait_changes?.added.length ?? 0);
+    // The first copy consumes the token. It must not suspend the job, which would hide that.
+    if (repeats && attempts.some(({ wait_changes, suspend }) => wait_changes?.token && !suspend)) await forward();
     return forward();
   });
   const f = new Fixture(t, [url]);
@@ -44,11 +48,9 @@ test("a wide workflow lists a few waits for each input", async (t) => {
       const { id } = await job.submit(null);
       for (const [signal, value] of signals) await h.app.signal(id, signal, value);
       assert.deepEqual(await h.app.result(id), expected);
-      const { failures, attempts } = await h.app.get(id);
-      assert.equal(failures, 0);
-      if (name.includes("children")) listed -= attempts * indexes.length; // each suspension lists them all
+      assert.equal((await h.app.get(id)).failures, 0);
       // Listing all of them in each request would take 9,000.
-      assert.ok(listed < 1500, `${listed} waits were listed`);
+      assert.ok(repeats || listed < 600, `${listed} waits were listed`);
     });
 
   await check("timers", (run) => branches(run, (i) => run.sleep("nap", delayOf(i))), shuffled);
@@ -68,6 +70,13 @@ test("a wide workflow lists a few waits for each input", async (t) => {
   await check("single children", singles, indexes);
   const failing = (run: WorkflowRun) => run.all([run.spawn("stuck", "unserved"), run.spawn("bad", child, -1)]);
   await check("a group that fails", (run) => failing(run).catch(() => "failed"), "failed");
+
+  repeats = true;
+  const busy = async (run: WorkflowRun) => {
+    void run.step("busy", stall);
+    return [await run.waitFor("first"), await run.waitFor("vote", { schema })];
+  };
+  await check("requests that are repeated", busy, [1, 2], [["first", 1], ["vote", "invalid"], ["vote", 2]]);
 });
 
 test("the heap has the lowest key first, and of equal ones the oldest", () => {

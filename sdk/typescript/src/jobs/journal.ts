@@ -13,8 +13,6 @@ export class Journal {
   readonly #measured = new Set<string>();
   readonly #unmeasured: string[] = [];
   #bytes = 0;
-  /** The paths of the children, by their IDs. */
-  readonly childPaths = new Map<string, string>();
   /** The paths of earlier attempts that a replay is expected to reach, and has not reached yet. */
   readonly unreached = new Set<string>();
   /** For a deploy check: a value whose field seems to have been renamed. */
@@ -95,7 +93,6 @@ export class Journal {
     if (news.error && news.type === undefined) call.interrupted = true;
     this.#calls.set(call.path, call);
     if (call.done) this.#unmeasured.push(call.path);
-    if (news.child_id) this.childPaths.set(news.child_id, call.path);
     if (call.done && call.error && call.sequence > (this.lastFailure?.sequence ?? 0)) this.lastFailure = call;
     return call;
   }

@@ -234,7 +234,7 @@ export interface Attempt extends JournalPage {
   traceback_hint?: boolean;
   time_left_ms?: number;
   failure_of?: Job["failure_of"];
-  workflow?: { now_ms: number; started_ms: number; continued: boolean; may_omit_waits?: boolean };
+  workflow?: { now_ms: number; started_ms: number; continued: boolean };
   /** The worker adds this: the key of the attempt whose workflow is in memory. `journal` then has only what is new. */
   resumes?: number;
   /** The worker adds this: with this attempt, it has replayed enough calls of the job for a warning. */
@@ -269,30 +269,7 @@ export interface Status {
   turns?: Turns;
   now_ms?: number;
   timer_due?: boolean;
-  outlook?: Outlook;
-}
-
-export interface Omitted {
-  cursor: string;
-  signals: string[];
-  children: boolean;
-}
-
-export interface Outlook {
-  cursor?: string;
-  waits?: WaitOutlook[];
-  signals?: string[];
-  children?: string[];
-  failed_children?: string[];
-  needs_children?: boolean;
-}
-
-export interface WaitOutlook {
-  index?: number;
-  missing?: number;
-  key?: string;
-  ready_ms?: number;
-  divisible?: boolean;
+  wait_token?: string;
 }
 
 export interface Failure {
@@ -312,9 +289,17 @@ export interface Wait {
   rejection?: string;
   group?: number;
   settle?: boolean;
-  not_before?: string;
   permit?: Permit;
   prompt?: Prompt;
+}
+
+export type RetainedWait = Wait & { id: number };
+
+export interface WaitChanges {
+  token: string;
+  added: RetainedWait[];
+  removed: number[];
+  rejected?: Wait[];
 }
 
 export interface Permit {

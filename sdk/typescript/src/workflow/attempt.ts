@@ -8,6 +8,7 @@ import { outcomeOf } from "./ending.js";
 import type { Execution } from "./execution.js";
 import type { Host } from "./host.js";
 import { Replay } from "./replay.js";
+import type { RetainedWaits } from "./retained-waits.js";
 import { Steps } from "./steps.js";
 import { Agenda, rejectionsOf } from "./waits.js";
 import { wakeAdvice, type Workflow } from "./workflow.js";
@@ -49,7 +50,7 @@ export class Attempt {
     const { keeps, suspension, functions } = this.#host;
     if (keeps && suspension && functions.size === 0) {
       this.#workflow.replaying = true;
-      if (suspension.outlook) this.#workflow.index?.note(suspension.outlook);
+      this.#workflow.waitToken = suspension.wait_token ?? this.#workflow.waitToken;
     } else {
       this.#workflow.close();
     }
@@ -93,8 +94,8 @@ export class Attempt {
   }
 
   #openSteps(): Call[] {
-    const { index, open } = this.#workflow;
-    return [...(index?.others ?? open.values())].filter((call) => call.type === "step");
+    const { retained, open } = this.#workflow;
+    return [...(retained?.others ?? open.values())].filter((call) => call.type === "step");
   }
 
   /** Precedes any other input, which might give up a SQL step that has committed. */
@@ -167,14 +168,24 @@ export class Attempt {
     const question = this.#questionFor(agenda);
     if (question) {
       this.#asked = JSON.stringify(question);
-      const { waits: listed = [], omitted } = agenda.index?.list(this.#writes.nowMs) ?? {};
-      const waits = [...listed, ...agenda.waits].map((wait) => ({ ...wait, ...this.#rejections.get(wait.path) }));
-      const status = await this.#writes.write([], [], { ...question, waits, omitted });
+      const waits = agenda.waits.map((wait) => ({ ...wait, ...this.#rejections.get(wait.path) }));
+      const wait_changes = agenda.retained && this.#takeChanges(agenda.retained);
+      const status = await this.#writes.write([], [], { ...question, waits, wait_changes });
+      this.#workflow.waitToken = status.wait_token ?? this.#workflow.waitToken;
       this.#askAt = this.#host.now() + (status.recheck_ms || 1000);
-      await this.#apply(status, agenda);
+      // A node that no longer has the waits decides nothing, and needs the rejections again.
+      const missed = wait_changes?.token && status.wait_token === "";
+      if (!missed) await this.#apply(status, agenda);
     } else if (this.#writes.due) {
       await this.#store([]);
     }
+  }
+
+  #takeChanges(retained: RetainedWaits): wire.WaitChanges {
+    const { open, waitToken = "" } = this.#workflow;
+    this.#workflow.waitToken = ""; // a token serves one request
+    const ofSignals = [...this.#rejections].filter(([path]) => open.get(path)?.type === "signal");
+    return { ...retained.takeChanges(waitToken), rejected: ofSignals.map(([path, fields]) => ({ path, ...fields })) };
   }
 
   async #fire({ timeout }: Agenda): Promise<void> {
@@ -185,14 +196,14 @@ export class Attempt {
   }
 
   /** Returns undefined if the node can have no news. */
-  #questionFor({ busy, handsBack, waits, hasWaits, index, timeout }: Agenda): Question | undefined {
+  #questionFor({ busy, handsBack, waits, hasWaits, retained, timeout }: Agenda): Question | undefined {
     if (!busy && handsBack) throw new Parked();
     if (!busy && !hasWaits && !timeout.path) this.#reportDeadlock();
     const now = this.#host.now();
     const leftMs = this.#writes.localTime(timeout.untilMs) - now;
     const suspend = !busy && leftMs > shortWaitMs;
     const question = { waits, until_ms: timeout.path ? timeout.untilMs : undefined, suspend };
-    if (leftMs <= 0 || index?.changed) return question;
+    if (leftMs <= 0 || retained?.changed) return question;
     if (hasWaits || suspend || (timeout.path && this.#host.job.time_skipping))
       return JSON.stringify(question) !== this.#asked || now >= this.#askAt ? question : undefined;
     this.#asked = "";
@@ -214,8 +225,7 @@ export class Attempt {
     for (const run of granted.flatMap((path) => this.#steps.runAt(path) ?? [])) run.meter.granted = true;
     for (const path of stale) this.#steps.runAt(path)?.meter.clear();
     this.#rejections = await rejectionsOf(this.#workflow, offers);
-    if (status.outlook) agenda.index?.note(status.outlook, this.#rejections.size > 0);
-    if (timer_due || agenda.index?.changed || [offers, resolved, granted, stale].some((news) => news.length > 0)) {
+    if (timer_due || [offers, resolved, granted, stale].some((news) => news.length > 0)) {
       this.#asked = "";
       this.#host.changed();
     }

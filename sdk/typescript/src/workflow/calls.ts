@@ -30,6 +30,8 @@ export interface Body {
 
 /** A branch that awaits one call, or several. */
 export interface Waiter {
+  /** It is unique in the workflow, and above 0. */
+  readonly number: number;
   remaining: number;
   /** It has begun as a wait for all of several calls. */
   readonly isGroup: boolean;

@@ -1,25 +1,25 @@
-interface Entry<Item, Key> {
+interface Entry<Item> {
   readonly item: Item;
-  readonly key: Key;
+  readonly key: number;
   /** Orders the items with equal keys. */
   readonly tie: number;
   index: number;
 }
 
 /** A priority queue whose items can be moved and deleted. The lowest key comes first. */
-export class Heap<Item, Key extends number | string = number> {
-  readonly #tree: Entry<Item, Key>[] = [];
-  readonly #entries = new Map<Item, Entry<Item, Key>>();
+export class Heap<Item> {
+  readonly #tree: Entry<Item>[] = [];
+  readonly #entries = new Map<Item, Entry<Item>>();
   #added = 0;
 
-  get first(): Entry<Item, Key> | undefined {
+  get first(): Entry<Item> | undefined {
     return this.#tree[0];
   }
 
-  /** By default, a tie goes to the item that was added first. */
-  set(item: Item, key: Key, tie?: number): void {
+  /** A tie goes to the item that was added first. */
+  set(item: Item, key: number): void {
     const old = this.#entries.get(item);
-    const entry = { item, key, tie: tie ?? old?.tie ?? this.#added++, index: 0 };
+    const entry = { item, key, tie: old?.tie ?? this.#added++, index: 0 };
     this.#entries.set(item, entry);
     this.#sift(entry, old?.index ?? this.#tree.length);
   }
@@ -33,7 +33,7 @@ export class Heap<Item, Key extends number | string = number> {
   }
 
   /** Puts an entry at an index, and moves it up or down until the tree is in order. */
-  #sift(entry: Entry<Item, Key>, index: number): void {
+  #sift(entry: Entry<Item>, index: number): void {
     const tree = this.#tree;
     tree[index] = entry;
     entry.index = index;
@@ -44,14 +44,14 @@ export class Heap<Item, Key extends number | string = number> {
     else if (child && this.#precedes(child, entry)) this.#swap(entry, child);
   }
 
-  #swap(entry: Entry<Item, Key>, other: Entry<Item, Key>): void {
+  #swap(entry: Entry<Item>, other: Entry<Item>): void {
     const { index } = other;
     this.#tree[entry.index] = other;
     other.index = entry.index;
     this.#sift(entry, index);
   }
 
-  #precedes(a: Entry<Item, Key>, b: Entry<Item, Key>): boolean {
+  #precedes(a: Entry<Item>, b: Entry<Item>): boolean {
     return a.key === b.key ? a.tie < b.tie : a.key < b.key;
   }
 }

@@ -58,7 +58,7 @@ export class Host implements LeasedAttempt {
   verifies = false;
   /** The workflow stays in memory if the job is suspended. */
   keeps = false;
-  /** With more open waits than this, a request omits those that cannot be ready first. */
+  /** With more open waits than this, a request has only their changes. */
   fewWaits = 32;
   cancelReason: string | undefined;
   /** The outcome for FinishJobs, once the workflow no longer has a say in it. */

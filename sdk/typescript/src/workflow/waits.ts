@@ -5,26 +5,26 @@ import type * as wire from "../values/wire.js";
 import type { Call, Waiter } from "./calls.js";
 import type { Execution } from "./execution.js";
 import type { Host } from "./host.js";
+import { RetainedWaits } from "./retained-waits.js";
 import type { Steps } from "./steps.js";
-import { WaitIndex } from "./wait-index.js";
 import type { Workflow } from "./workflow.js";
 
 /** Every settlement repeats the waits, so a wide job sends only the oldest of those that are alike. */
 const maxAlike = 250;
 
-/** Returns the workflow's index if the next request should omit waits. */
-function indexOf({ job, fewWaits }: Host, workflow: Workflow): WaitIndex | undefined {
-  const { journal, open, heldItems } = workflow;
-  if (!job.workflow?.may_omit_waits || open.size <= fewWaits || heldItems.size > 0) return undefined;
-  workflow.index ??= new WaitIndex(journal, open);
-  return open.size - workflow.index.others.size > fewWaits ? workflow.index : undefined;
+/** Returns undefined if the next request should list all waits. */
+function retainedWaits({ fewWaits }: Host, workflow: Workflow): RetainedWaits | undefined {
+  const { waitToken, open, heldItems } = workflow;
+  if (waitToken === undefined || open.size <= fewWaits || heldItems.size > 0) return undefined;
+  workflow.retained ??= new RetainedWaits(open.values());
+  return workflow.retained.size > fewWaits ? workflow.retained : undefined;
 }
 
 /** It is valid until the next input or response. */
 export class Agenda {
   readonly waits: wire.Wait[] = [];
   /** If it is set, it has the timers, signal waits and children instead of `waits`. */
-  readonly index: WaitIndex | undefined;
+  readonly retained: RetainedWaits | undefined;
   readonly startable: Execution[] = [];
   readonly timeout: ReturnType<Workflow["nextTimeout"]>;
   /** Something other than a wait keeps the job in the worker. */
@@ -36,9 +36,9 @@ export class Agenda {
 
   constructor(host: Host, workflow: Workflow, steps: Steps) {
     this.timeout = workflow.nextTimeout();
-    this.index = indexOf(host, workflow);
+    this.retained = retainedWaits(host, workflow);
     this.busy = steps.running.size + steps.finished.size + steps.unwinding.size > 0 || steps.undos.holdsSuspension;
-    for (const call of this.index?.others ?? workflow.open.values()) {
+    for (const call of this.retained?.others ?? workflow.open.values()) {
       if (call.item?.held) continue;
       const run = steps.nextRun(call);
       if (run?.launched) continue;
@@ -50,7 +50,7 @@ export class Agenda {
   }
 
   get hasWaits(): boolean {
-    return this.waits.length > 0 || this.index !== undefined;
+    return this.waits.length > 0 || this.retained !== undefined;
   }
 
   #addRun(host: Host, run: Execution, unwinding: boolean, canceled: boolean): void {

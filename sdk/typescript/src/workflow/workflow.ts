@@ -22,7 +22,7 @@ import { Heap } from "./heap.js";
 import type { Item, Slots } from "./items.js";
 import { captureStack, firstLine, withFrames } from "./lines.js";
 import { never, running, runRound } from "./loop.js";
-import type { WaitIndex } from "./wait-index.js";
+import type { RetainedWaits } from "./retained-waits.js";
 
 /** An aborted loop that catches every error would never end its turn. Beyond this limit, its next call does not settle. */
 const maxRejectionsInTurn = 100_000;
@@ -92,8 +92,11 @@ export class Workflow implements ValueChecker {
   readonly calls = new Map<string, Call>();
   /** The calls that some branch is awaiting. */
   readonly open = new Map<string, Call>();
-  /** The index of the open calls exists once the workflow has had many. */
-  index: WaitIndex | undefined;
+  /** Is set once the workflow has had many open calls. */
+  retained: RetainedWaits | undefined;
+  /** Identifies the waits that the node has retained. It is undefined until a node has shown that it can. */
+  waitToken: string | undefined;
+  #waiters = 0;
   readonly timeouts = new Map<string, Timeout>();
   /** The paths of the timeouts. A key may be earlier than the deadline, and is corrected when it comes first. */
   readonly #deadlines = new Heap<string>();
@@ -204,7 +207,7 @@ export class Workflow implements ValueChecker {
     call.body = undefined; // its closure may retain a large value
     this.#endCall(call);
     for (const waiter of call.waiters) {
-      this.index?.remove(call, waiter);
+      this.retained?.remove(call, waiter);
       waiter.remaining--;
       if (waiter.remaining === 0 || (outcome.error && !waiter.settle)) waiter.resolve(call);
     }
@@ -350,12 +353,13 @@ export class Workflow implements ValueChecker {
         stopListening();
         for (const call of calls) {
           call.waiters.delete(waiter);
-          this.index?.remove(call, waiter);
+          this.retained?.remove(call, waiter);
           if (call.waiters.size === 0) this.#closeCall(call);
         }
         end(result);
       };
       const waiter: Waiter = {
+        number: ++this.#waiters,
         remaining: count,
         isGroup: count > 1,
         settle,
@@ -366,7 +370,7 @@ export class Workflow implements ValueChecker {
       for (const call of calls) {
         call.waiters.add(waiter);
         this.open.set(call.path, call);
-        this.index?.add(call, waiter);
+        this.retained?.add(call, waiter);
         this.notePending(call);
         if (call.timeoutPath) this.#deadlines.set(call.timeoutPath, 0);
       }

@@ -15,7 +15,7 @@ const stepFields = ["result", "large_result", "failure", "sent_within_ms", "rele
 
 export interface Question {
   waits?: wire.Wait[];
-  omitted?: wire.Omitted;
+  wait_changes?: wire.WaitChanges;
   until_ms?: number;
   suspend?: boolean;
 }

@@ -18,7 +18,7 @@ for (const seed of range(from, to)) {
   try {
     await playWithFaults(scenarioOf(program), seed, { stride, mixes, counts });
     await playWithFaults(batchOf(program), seed, { stride, mixes, counts });
-    await playWithFaults({ ...scenarioOf(program), omitsWaits: true, keepers: 2 }, seed, { stride, mixes, counts });
+    await playWithFaults({ ...scenarioOf(program), retainsWaits: true, keepers: 2 }, seed, { stride, mixes, counts });
     await compareWithMemory(scenarioOf(program), seed, counts);
     await compareWithMemory(batchOf(program), seed, counts);
   } catch (error) {

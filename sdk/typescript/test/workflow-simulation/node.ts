@@ -5,7 +5,7 @@ import type * as wire from "../../src/values/wire.js";
 import type { Clock } from "./clock.js";
 import { Continuation, Entry, isFromCall, Journal, type Start } from "./journal.js";
 import type { Random } from "./random.js";
-import { offerOf, outlookOf, readyFirst } from "./waits.js";
+import { offerOf, readyFirst } from "./waits.js";
 
 const shortWaitMs = 200;
 const pollMs = 200;
@@ -35,7 +35,7 @@ export interface Advance {
   records: JobRecord[];
   turns?: wire.Turns;
   waits?: wire.Wait[];
-  omitted?: wire.Omitted;
+  wait_changes?: wire.WaitChanges;
   until_ms?: number;
   suspend?: boolean;
   cleaning_up: boolean;
@@ -73,6 +73,9 @@ export class SimulatedNode {
   readonly #ranOnce = new Set<string>();
   /** When other jobs leave room for the permit of a step. */
   readonly #roomMs = new Map<string, number>();
+  /** The retained waits, by their tokens. */
+  readonly #retained = new Map<string, wire.RetainedWait[]>();
+  #waitTokens = 0;
   #epoch = 0;
   #values = 0;
   #tokens = 0;
@@ -152,7 +155,7 @@ export class SimulatedNode {
       strict: true,
       epoch: this.#epoch,
       cancel_reason: this.cancelReason,
-      workflow: { now_ms: this.#clock.now, started_ms: this.#startedMs, continued: this.#continued, may_omit_waits: true },
+      workflow: { now_ms: this.#clock.now, started_ms: this.#startedMs, continued: this.#continued },
       journal: this.journal.messages(),
     };
   }
@@ -187,17 +190,21 @@ export class SimulatedNode {
 
   /** Throws for a request that breaks the protocol. */
   advance(request: Advance): wire.Status {
-    const { records, turns, waits = [], omitted, until_ms, cleaning_up } = request;
+    const { records, turns, waits = [], wait_changes, until_ms, cleaning_up } = request;
     const status = { ...emptyStatus("running"), now_ms: this.#clock.now, cancel_reason: this.cancelReason };
     status.recorded = records.map((record) => this.#record(record));
-    const hasWaits = waits.length > 0 || until_ms !== undefined || omitted !== undefined;
+    const hasWaits = waits.length > 0 || until_ms !== undefined || wait_changes !== undefined;
     if (turns) {
       assert(turns.inputs.length === 0 || !hasWaits, "a request has both inputs and waits");
       const inputs = turns.inputs.filter((path) => this.journal.outcomes.has(path));
       status.turns = { ...turns, inputs, at_ms: this.#clock.now };
       this.journal.add(new Entry("turns", "", { turns: status.turns }));
     }
-    if (hasWaits && (cleaning_up || !this.cancelReason)) this.#wait(request, status);
+    if (!hasWaits || (this.cancelReason && !cleaning_up)) return status;
+    status.wait_token = "";
+    const retained = wait_changes ? this.#retain(wait_changes, status) : [];
+    if (retained) this.#wait({ ...request, waits: [...retained, ...waits] }, status);
+    else status.recheck_ms = 1;
     return status;
   }
 
@@ -224,7 +231,7 @@ export class SimulatedNode {
       return new Entry("timer", path, {}, this.#clock.now + timer_ms, new Entry("fired", path, { value: null }));
     if (signal) return new Entry("listen", path);
     if (question) return new Entry("question", path, { number: this.nextValue(), send_path: `${path}/send` });
-    return spawn ? this.#runChild(new Entry("spawn", path, { child_id: `child ${path}` })) : undefined;
+    return spawn ? this.#runChild(new Entry("spawn", path)) : undefined;
   }
 
   #outcomeOf(record: JobRecord): Entry {
@@ -266,7 +273,20 @@ export class SimulatedNode {
 
   // Waits.
 
-  #wait({ waits = [], omitted, until_ms = Infinity, suspend }: Advance, status: wire.Status): void {
+  /** Returns all retained waits, or undefined if it has lost them. */
+  #retain({ token, added, removed }: wire.WaitChanges, status: wire.Status): wire.Wait[] | undefined {
+    const before = token ? this.#retained.get(token) : [];
+    assert(before, "a token is used twice");
+    this.#retained.delete(token);
+    if (token && this.#random.chance(0.1)) return undefined;
+    const waits = [...before.filter(({ id }) => !removed.includes(id)), ...added];
+    assert(new Set(waits.map(({ id }) => id)).size === waits.length, "a wait is added twice");
+    status.wait_token = String(++this.#waitTokens);
+    this.#retained.set(status.wait_token, waits);
+    return waits;
+  }
+
+  #wait({ waits = [], until_ms = Infinity, suspend }: Advance, status: wire.Status): void {
     const { journal } = this;
     const { now } = this.#clock;
     const times: number[] = [];
@@ -279,29 +299,22 @@ export class SimulatedNode {
       } else if (start?.kind === "retry") {
         times.push(start.readyMs);
         if (start.readyMs <= now) status.resolved.push(start.message());
-      } else if (!wait.not_before) {
+      } else {
         takable.push(wait);
       }
     }
-    const { outlook, omittedMs = Infinity } = omitted ? outlookOf(journal, waits, takable, omitted, now) : {};
-    status.outlook = outlook;
-    const first = readyFirst(journal, takable, Math.min(until_ms, omittedMs), now);
+    const first = readyFirst(journal, takable, until_ms, now);
     if (first.readyMs <= now) {
       this.#offered = first.outcomes;
       status.offers = first.outcomes.map(offerOf);
-      status.timer_due = first.outcomes.length === 0 && until_ms < omittedMs;
+      status.timer_due = first.outcomes.length === 0;
     }
     const wakeMs = Math.min(first.readyMs, ...times);
-    const longestMs = omitted || takable.length > 0 || this.permits.size > 0 ? pollMs : maxRecheckMs;
+    const longestMs = takable.length > 0 || this.permits.size > 0 ? pollMs : maxRecheckMs;
     status.recheck_ms = Math.max(1, Math.min(wakeMs - now, longestMs));
     if (!suspend || wakeMs <= now + shortWaitMs) return;
-    if (outlook && omitted?.children) {
-      outlook.needs_children = true;
-      return;
-    }
     status.state = "suspended";
     this.#listens = takable.some(({ path }) => journal.startOf(path).kind === "listen");
-    if (omitted?.signals.length) this.#listens = true;
     this.#suspend(wakeMs);
   }
 

@@ -25,8 +25,8 @@ export interface Scenario {
   drive(trial: Trial): Promise<void>;
   /** The number of workers, if they keep the workflow in memory. */
   keepers?: number;
-  /** Requests omit waits, however few there are. */
-  omitsWaits?: boolean;
+  /** The node retains the waits, however few there are. */
+  retainsWaits?: boolean;
 }
 
 /** The engine has broken a promise. */

@@ -23,45 +23,6 @@ export function readyFirst(journal: Journal, waits: wire.Wait[], untilMs: number
   return { ...first, outcomes: candidates.slice(0, Math.max(1, children)).flatMap(({ outcomes }) => outcomes) };
 }
 
-/** Also returns when an omitted wait may be ready. Mirrors omitted_waits.go in internal/app/jobapi. */
-export function outlookOf(
-  journal: Journal,
-  waits: wire.Wait[],
-  takable: wire.Wait[],
-  { cursor, children }: wire.Omitted,
-  nowMs: number,
-): { outlook: wire.Outlook; omittedMs: number } {
-  const [sequence = Infinity, sinceMs = Infinity] = cursor ? cursor.split(".").map(Number) : [];
-  const starts = [...journal.starts.values()];
-  const signals = journal.entries.slice(sequence).filter(({ kind }) => kind === "signal");
-  // Here a signal has every name.
-  const names = starts.filter(({ kind }) => kind === "listen").map(({ path }) => path.replace(/.*\//, ""));
-  const ended = starts.filter(({ kind, readyMs }) => children && kind === "spawn" && sinceMs <= readyMs && readyMs <= nowMs);
-  const idsOf = (failed: boolean) => ended.filter(({ ending }) => ending?.failed === failed).flatMap(({ fields }) => fields.child_id ?? []);
-  const describe = (wait: wire.Wait) => {
-    const members = wait.group ? takable.filter(({ group }) => group === wait.group) : [wait];
-    return wait === members[0] ? [{ index: waits.indexOf(wait), ...outlookOfGroup(journal, members, nowMs) }] : [];
-  };
-  const outlook = {
-    cursor: `${journal.entries.length}.${nowMs}`,
-    waits: takable.flatMap(describe),
-    signals: signals.flatMap(() => names),
-    children: idsOf(false),
-    failed_children: idsOf(true),
-  };
-  const placeholders = waits.map(({ not_before }) => Number(not_before ?? Infinity));
-  return { outlook, omittedMs: Math.min(...placeholders, ...[...signals, ...ended].map(({ readyMs }) => readyMs)) };
-}
-
-function outlookOfGroup(journal: Journal, members: wire.Wait[], nowMs: number): wire.WaitOutlook {
-  const starts = members.map(({ path }) => latestStart(journal, path));
-  const children = starts.filter(({ kind, readyMs }) => kind === "spawn" && readyMs > nowMs).length;
-  const signals = Math.max(0, starts.filter(({ kind }) => kind === "listen").length - journal.unread.size);
-  const { readyMs } = checkGroup(journal, members, nowMs);
-  if (readyMs > nowMs && children + signals > 0) return { missing: children + signals };
-  return { key: String(readyMs).padStart(16, "0"), ready_ms: readyMs };
-}
-
 /** A single wait is a group of one. */
 function checkGroup(journal: Journal, members: wire.Wait[], nowMs: number): Candidate {
   const unread = [...journal.unread.values()];

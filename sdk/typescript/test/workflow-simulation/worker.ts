@@ -48,7 +48,7 @@ export class SimulatedHost extends Host {
     this.trial = trial;
     this.watch = trial.oracle.watchAttempt(previous?.watch);
     this.keeps = Boolean(trial.scenario.keepers);
-    if (trial.scenario.omitsWaits) this.fewWaits = 0;
+    if (trial.scenario.retainsWaits) this.fewWaits = 0;
     this.#trust = trust;
     this.#db = driverFor(this);
     this.#attempt = new Attempt(this, kept);
@@ -183,8 +183,7 @@ export class SimulatedHost extends Host {
     const writes = records.length > 0 || turns !== undefined || suspend || waits?.some(({ permit }) => permit);
     if (writes) await this.reach("before write");
     if (!this.#hasLease) return lost;
-    if (waits?.some((wait) => wait.not_before)) this.trial.counts.add("placeholders");
-    if (request.omitted?.children) this.trial.counts.add("omitted children");
+    if (request.wait_changes?.token) this.trial.counts.add("requests with changes");
     const { permits } = this.trial.node;
     const status = this.trial.node.advance(request);
     if (status.state === "suspended") this.watch.suspends(permits);
