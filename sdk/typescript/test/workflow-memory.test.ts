@@ -161,6 +161,24 @@ test("each of three workers makes each call once", async () => {
   assert.equal((await h.cli("logs", job.id, "--stream=out")).replaceAll("\n", ""), `${words.join(";")};`);
 });
 
+test("a wide workflow gets its signals in order while two workers take turns", async () => {
+  const job = await begin((run) => async () => {
+    const order: number[] = [];
+    for (let i = 0; i < 50; i++) void run.waitFor(`wide ${i}`).then(() => order.push(i));
+    await run.waitFor("enough");
+    return order;
+  });
+  await job.send("wide");
+  const order = [40, 3, 17, 49, 0, 8];
+  for (const [turn, i] of order.entries()) {
+    await switchTo("ab".charAt(turn % 2));
+    await job.after(() => h.app.signal(job.id, `wide ${i}`));
+  }
+  await h.app.signal(job.id, "enough");
+  assert.deepEqual(await job.end(), [order]);
+  assert.deepEqual(job.starts, ["b"]);
+});
+
 test("a map of children starts each item once, and its parent holds no slot", async () => {
   let items = 0;
   const job = await begin((run) => () => {

@@ -24,11 +24,15 @@ async function branches(run: WorkflowRun, wait: (index: number) => PromiseLike<u
 test("a wide workflow lists a few waits for each input", async (t) => {
   let listed = 0;
   let repeats = false;
+  let repeated = 0;
   const url = await proxy(t, h.node, async ({ method, body, forward }) => {
     const { attempts = [] } = (method === "AdvanceJobs" ? JSON.parse(body) : {}) as { attempts?: Advance[] };
     for (const { waits = [], wait_changes } of attempts) listed += waits.length + (wait_changes?.added.length ?? 0);
     // The first copy consumes the token. It must not suspend the job, which would hide that.
-    if (repeats && attempts.some(({ wait_changes, suspend }) => wait_changes?.token && !suspend)) await forward();
+    if (repeats && attempts.some(({ wait_changes, suspend }) => wait_changes?.token && !suspend)) {
+      repeated++;
+      await forward();
+    }
     return forward();
   });
   const f = new Fixture(t, [url]);
@@ -50,7 +54,7 @@ test("a wide workflow lists a few waits for each input", async (t) => {
       assert.deepEqual(await h.app.result(id), expected);
       assert.equal((await h.app.get(id)).failures, 0);
       // Listing all of them in each request would take 9,000.
-      assert.ok(repeats || listed < 600, `${listed} waits were listed`);
+      assert.ok(repeats || listed < 2000, `${listed} waits were listed`);
     });
 
   await check("timers", (run) => branches(run, (i) => run.sleep("nap", delayOf(i))), shuffled);
@@ -77,6 +81,7 @@ test("a wide workflow lists a few waits for each input", async (t) => {
     return [await run.waitFor("first"), await run.waitFor("vote", { schema })];
   };
   await check("requests that are repeated", busy, [1, 2], [["first", 1], ["vote", "invalid"], ["vote", 2]]);
+  assert.ok(repeated > 0);
 });
 
 test("the heap has the lowest key first, and of equal ones the oldest", () => {

@@ -17,6 +17,8 @@ import { fitting, type Question, Writes } from "./writes.js";
 const maxInputs = 90;
 /** A shorter wait stays in the worker, which changes no result. */
 const shortWaitMs = 200;
+/** If an attempt asks only this often, and the next one replays, retained waits would cost more than they save. */
+const fewQuestions = 4;
 
 export class Attempt {
   readonly replay: Replay;
@@ -29,6 +31,7 @@ export class Attempt {
   /** The latest question as JSON, until its response is outdated. */
   #asked = "";
   #askAt = Infinity;
+  #questions = 0;
   #rejections = new Map<string, object>();
 
   /** `kept` is what an earlier attempt has left in memory. */
@@ -171,21 +174,20 @@ export class Attempt {
       const waits = agenda.waits.map((wait) => ({ ...wait, ...this.#rejections.get(wait.path) }));
       const wait_changes = agenda.retained && this.#takeChanges(agenda.retained);
       const status = await this.#writes.write([], [], { ...question, waits, wait_changes });
-      this.#workflow.waitToken = status.wait_token ?? this.#workflow.waitToken;
+      this.#questions++;
+      if (this.#host.keeps || this.#questions >= fewQuestions) this.#workflow.waitToken = status.wait_token ?? this.#workflow.waitToken;
       this.#askAt = this.#host.now() + (status.recheck_ms || 1000);
-      // A node that no longer has the waits decides nothing, and needs the rejections again.
-      const missed = wait_changes?.token && status.wait_token === "";
-      if (!missed) await this.#apply(status, agenda);
+      await this.#apply(status, agenda);
     } else if (this.#writes.due) {
       await this.#store([]);
     }
   }
 
   #takeChanges(retained: RetainedWaits): wire.WaitChanges {
-    const { open, waitToken = "" } = this.#workflow;
+    const { waitToken = "" } = this.#workflow;
     this.#workflow.waitToken = ""; // a token serves one request
-    const ofSignals = [...this.#rejections].filter(([path]) => open.get(path)?.type === "signal");
-    return { ...retained.takeChanges(waitToken), rejected: ofSignals.map(([path, fields]) => ({ path, ...fields })) };
+    const rejected = Array.from(this.#rejections, ([path, fields]) => ({ path, ...fields }));
+    return { ...retained.takeChanges(waitToken), rejected };
   }
 
   async #fire({ timeout }: Agenda): Promise<void> {

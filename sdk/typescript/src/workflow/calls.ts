@@ -30,10 +30,10 @@ export interface Body {
 
 /** A branch that awaits one call, or several. */
 export interface Waiter {
-  /** It is unique in the workflow, and above 0. */
+  /** Identifies the waiter in its workflow, and is above 0. */
   readonly number: number;
   remaining: number;
-  /** It has begun as a wait for all of several calls. */
+  /** The waiter began with several calls, and needs all of them. */
   readonly isGroup: boolean;
   /** A failure counts like any other outcome. */
   readonly settle: boolean;

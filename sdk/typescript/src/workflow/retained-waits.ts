@@ -4,7 +4,7 @@ import type * as wire from "../values/wire.js";
 import type { Call, Waiter } from "./calls.js";
 
 export class RetainedWaits {
-  /** The open steps and questions, which every request lists. */
+  /** The open steps and questions, which the node does not retain. */
   readonly others = new Set<Call>();
   /** By the number of the waiter and the path of the call. */
   readonly #all = new Map<string, wire.RetainedWait>();

@@ -94,7 +94,7 @@ export class Workflow implements ValueChecker {
   readonly open = new Map<string, Call>();
   /** Is set once the workflow has had many open calls. */
   retained: RetainedWaits | undefined;
-  /** Identifies the waits that the node has retained. It is undefined until a node has shown that it can. */
+  /** Identifies the waits that the node has retained. While it is undefined, no request has `wait_changes`. */
   waitToken: string | undefined;
   #waiters = 0;
   readonly timeouts = new Map<string, Timeout>();

@@ -281,6 +281,7 @@ export class SimulatedNode {
     if (token && this.#random.chance(0.1)) return undefined;
     const waits = [...before.filter(({ id }) => !removed.includes(id)), ...added];
     assert(new Set(waits.map(({ id }) => id)).size === waits.length, "a wait is added twice");
+    if (this.#random.chance(0.1)) return waits; // it decides, but has no room for them
     status.wait_token = String(++this.#waitTokens);
     this.#retained.set(status.wait_token, waits);
     return waits;
