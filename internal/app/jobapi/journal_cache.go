@@ -22,6 +22,7 @@ type journalCache struct {
 	// mu lets concurrent requests for a job that is not cached share one journal.
 	mu    sync.Mutex
 	byJob *lru.Cache[string, *parsedJournal]
+	limit int
 
 	hits, misses, parsed prometheus.Counter
 	metrics              []prometheus.Collector
@@ -35,7 +36,7 @@ const (
 
 func newJournalCache(node *cluster.Node, stateQuota uint64) *journalCache {
 	limit := min(max(cmp.Or(stateQuota, cluster.AvailableMemory()/4)/8, minCacheBytes), maxCacheBytes)
-	c := &journalCache{node: node, byJob: lru.New[string, *parsedJournal](int(limit))}
+	c := &journalCache{node: node, limit: int(limit), byJob: lru.New[string, *parsedJournal](int(limit))}
 	counter := func(name, help string) prometheus.Counter {
 		counter := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 		c.metrics = append(c.metrics, counter)
@@ -66,7 +67,7 @@ type journalIndex struct {
 	lastProgress uint64
 	// answered has the numbers of the closed questions, by the hash of the value that closed them.
 	answered map[[sha256.Size]byte][]uint64
-	// waits has those that workers can change, oldest first.
+	// waits has the retained sets of open waits, oldest first.
 	waits []*retainedWaits
 	bytes int
 }
@@ -145,9 +146,17 @@ func (c *journalCache) update(ctx context.Context, job *registry.ProcessRecord, 
 		j.add(log.Event(j.end + 1))
 	}
 	if !log.short() {
-		c.byJob.Put(job.ID, j, j.bytes)
+		c.put(job.ID, j)
 	}
 	return nil
+}
+
+// put stores a locked journal. If it is too large, its waits go first, because they cost less to get again.
+func (c *journalCache) put(id string, j *parsedJournal) {
+	for j.bytes > c.limit && len(j.waits) > 0 {
+		j.takeWaits(j.waits[0].token)
+	}
+	c.byJob.Put(id, j, j.bytes)
 }
 
 func (j *journalIndex) add(event *registry.ProcessEvent) {

@@ -57,7 +57,7 @@ func (c *journalCache) retainWaits(jobID string, j *parsedJournal, r *retainedWa
 	j.waits = append(j.waits, r)
 	j.bytes += r.bytes()
 	if c.has(jobID) {
-		c.byJob.Put(jobID, j, j.bytes)
+		c.put(jobID, j)
 	}
 }
 
@@ -69,7 +69,7 @@ func (d *advance) findWaits(ctx context.Context, position fsm.Position) (*retain
 		return &retainedWaits{WaitIndex: jobs.NewWaitIndex(), position: position}, nil
 	}
 	r := d.parsed.takeWaits(token)
-	if r == nil || r.position.Word != position.Word { // another leader may have answered a copy of the request
+	if r == nil || r.position.Word != position.Word { // another leader may have responded to a copy of the request
 		return nil, nil
 	}
 	var complete bool
@@ -116,7 +116,7 @@ func (s *suspension) checkRetained(ctx context.Context, waits *workflowWaits) (e
 	}
 	waits.earliest = r.Earliest(s.replay, s.nowMs, check)
 	isWaivable := func(w openWait) bool { return w.backoff != nil }
-	if s.in.Suspend && !s.progressed && slices.ContainsFunc(waits.open, isWaivable) {
+	if s.in.Suspend && len(waits.earliest) == 0 && !s.progressed && slices.ContainsFunc(waits.open, isWaivable) {
 		s.wokenByMember = r.ReadySince(journal.PreviousLease(&s.job).ClaimedAtMs, check)
 	}
 	if err != nil || len(waits.over) > listedOver { // the index cannot order a wait that is over

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -75,6 +76,33 @@ func TestRetainedWaits_AreCountedAndBounded(t *testing.T) {
 	}
 	x.change(oldest, noChanges).has(missed)
 	x.change(reply{}, `"added": [{"path": "unknown"}]`).has(`{"state": "ended", "error": {"code": "invalid_step"}}`)
+}
+
+func TestRetainedWaits_ANewLeaderStillStoresRejections(t *testing.T) {
+	a, x := beginLongWorkflow(t)
+	x.write(`{"path": "s", "signal": "s"}`)
+	x.signal("s", `"bad"`)
+	x.signal("s", "1")
+	const all = `"added": [{"path": "s"}]`
+	status := x.change(reply{}, all)
+	a.nodes.Stop(0)
+	a.nodes.StartNode(0, a.nodes.Dir(0))
+	a.url = "http://" + a.nodes.Nodes[a.nodes.AwaitLeader()].HTTPAddr()
+	rejected := fmt.Sprintf(`"rejected": [{"path": "s", "offer_id": %s, "rejection": "no"}]`, status.at("offers", 0, "offer_id"))
+	status = x.change(status, rejected).has(missed)
+	x.change(status, all).has(`{"offers": [{"value": 1}]}`)
+}
+
+func TestRetainedWaits_NeverEvictTheirJournal(t *testing.T) {
+	a := start(t, 1, func(c *node.Config) { c.Limits.StateBytes = 8 * jobapi.MinCacheBytes })
+	a.call("SubmitJobs", `{"jobs": [{"kind": "flow", "id": "j"}]}`)
+	x := a.nextRun()
+	x.pad("long", 5000)
+	x.write(`{"path": "t", "timer_ms": 0}`)
+	all := fmt.Sprintf(`"added": [%s]`, numberedItems(15_000, `{"id": %d, "path": "t"}`))
+	older, newer := x.change(reply{}, all), x.change(reply{}, all)
+	x.change(older, noChanges).has(missed)
+	x.change(newer, noChanges).has(`{"offers": [{"path": "t"}]}`)
 }
 
 func TestRetainedWaits_NoticeChildren(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -143,9 +144,31 @@ func (w *waitWorld) changeAtRandom(random *rand.Rand) {
 		w.finish(some.Path, random.IntN(3) == 0)
 	case 8:
 		w.nowMs++
-	default:
-		w.index.Suspend()
+	default: // a continue, or a rejection
+		if wait := w.check(some.Path); wait.Offer != nil {
+			w.store(Skipped(wait.Offer, "no"))
+		} else if wait.Outcome != nil && wait.Outcome.Failure() {
+			delete(w.finished, string(some.Path))
+		}
 	}
+}
+
+// sleepsThroughOffer suspends the job, and reports whether something becomes ready without waking it.
+func (w *waitWorld) sleepsThroughOffer(random *rand.Rand) bool {
+	c := w.index.Condition()
+	c.Add(w.index.Suspend())
+	isRunning := func(id string) bool { return w.finished[id] == nil }
+	hasFailed := func(id string) bool { return !isRunning(id) && w.finished[id].Failed() }
+	isMet := func(wait registry.ChildWait) bool {
+		return !slices.ContainsFunc(wait.ProcessIDs, isRunning) || wait.FailFast && slices.ContainsFunc(wait.ProcessIDs, hasFailed)
+	}
+	w.nowMs += random.Uint64N(3)
+	w.finish(w.open[random.IntN(len(w.open))].Path, random.IntN(3) == 0)
+	if !c.Listens() {
+		w.signal(random.IntN(4))
+	}
+	woken := c.UntilMs > 0 && c.UntilMs <= w.nowMs || slices.ContainsFunc(c.Children, isMet)
+	return !woken && len(w.offersAmongAll()) > 0
 }
 
 func describeOffers(offers []*WorkflowWait) (texts []string) {
@@ -170,6 +193,9 @@ func TestWaitIndex_AgreesWithCheckingAll(t *testing.T) {
 			}
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d, step %d: the offers are %q, want %q", seed, step, got, want)
+			}
+			if len(offers) == 0 && len(w.open) > 0 && step%2 == 0 && w.sleepsThroughOffer(random) {
+				t.Fatalf("seed %d, step %d: the job stays suspended", seed, step)
 			}
 			w.take(offers)
 		}
@@ -200,6 +226,9 @@ func TestWaitIndex_ChecksEachWaitAFewTimes(t *testing.T) {
 					w.finish(wait.Path, false)
 				}
 				for offers := w.offers(); len(offers) > 0; offers = w.offers() {
+					if first := offers[0].Outcome.Path; first != w.open[0].Path || group > 0 && len(offers) != rules.MaxInputs {
+						t.Fatalf("%s, group %d: %d offers begin with %s", name, group, len(offers), first)
+					}
 					w.take(offers)
 				}
 				if w.index.Len() > 0 || w.checks > 6*count {
