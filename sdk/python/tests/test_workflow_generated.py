@@ -13,7 +13,7 @@ import pytest
 from workflow_simulation import corpus
 from workflow_simulation.generated import (
     compare_with_replays,
-    play_omitting_waits,
+    play_with_retained_waits,
     rerun_scenario_of,
     scenario_of,
 )
@@ -39,9 +39,9 @@ def test_a_workflow_that_is_kept_in_memory_writes_the_same_journal():
     assert counts["resumes after a repair"]
 
 
-def test_no_wait_is_omitted_that_is_ready_first():
-    counts = sum(map(play_omitting_waits, range(40, 80)), Counter())
-    assert counts["requests that omit waits"]
+def test_the_node_retains_just_the_open_waits():
+    counts = sum(map(play_with_retained_waits, range(40, 60)), Counter())
+    assert counts["requests with a wait token"]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)

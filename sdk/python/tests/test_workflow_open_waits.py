@@ -1,4 +1,4 @@
-"""A workflow with many open waits lists only a few of them in each request. Spec 17.4."""
+"""A workflow with many open waits sends only their changes. Spec 17.4."""
 
 import asyncio
 import random
@@ -26,7 +26,9 @@ def requests(monkeypatch):
 
 
 def waits_per_call(requests):
-    return sum(len(request.get("waits", ())) for request in requests) / COUNT
+    listed = sum(len(request.get("waits", ())) for request in requests)
+    added = sum(len(request.get("wait_changes", {}).get("added", ())) for request in requests)
+    return (listed + added) / COUNT
 
 
 def test_timers(app, kind, result, requests):
@@ -63,7 +65,7 @@ def test_signals_are_delivered_in_their_order(app, kind, requests, names):
 
 
 @pytest.mark.parametrize("as_group", [False, True])
-def test_children_are_listed_again_for_a_suspension(cluster, app, kind, requests, as_group):
+def test_children_wake_the_job(cluster, app, kind, requests, as_group):
     other = Holdfast(cluster.urls)
 
     @other.job(f"{kind}-child")
@@ -79,14 +81,15 @@ def test_children_are_listed_again_for_a_suspension(cluster, app, kind, requests
     with running(app):
         submitted = app.sync.submit(job, None)
         await_suspension(app, submitted)
-        assert any(request.get("omitted", {}).get("children") for request in requests)
+        assert any("wait_changes" in request for request in requests)
         with running(other):
             assert app.sync.result(submitted, timeout=30) == list(range(COUNT))
 
 
 def test_a_large_group_skips_a_signal_that_does_not_decode(app, kind):
-    @app.workflow(kind)
+    @app.workflow(kind, keep_in_memory=True)
     async def job(run, _: None) -> list[int]:
+        await run.sleep("get a token", 0)
         return await run.all([run.signal(f"part {n}", int) for n in range(COUNT)])
 
     submitted = app.sync.submit(job, None)
@@ -97,11 +100,19 @@ def test_a_large_group_skips_a_signal_that_does_not_decode(app, kind):
         assert app.sync.result(submitted, timeout=30) == list(range(COUNT))
 
 
-def test_an_older_cluster_gets_all_waits(app, kind, result, requests):
+def test_an_older_cluster_gets_all_waits(app, kind, result, requests, monkeypatch):
+    advance = WorkerHost.advance
+
+    async def without_token(*args):
+        status = await advance(*args)
+        status.pop("wait_token", None)
+        return status
+
+    monkeypatch.setattr(WorkerHost, "advance", without_token)
+
     @app.workflow(kind)
     async def job(run, _: None) -> None:
-        run._host.lease.job["workflow"].pop("may_omit_waits", None)
         await asyncio.gather(*(run.sleep(f"nap {n}", 0) for n in range(10)))
 
     result(job)
-    assert not any("omitted" in request for request in requests)
+    assert not any("wait_changes" in request for request in requests)

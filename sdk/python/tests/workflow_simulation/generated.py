@@ -86,7 +86,7 @@ def compare_with_replays(seed):
     return kept.oracle.counts
 
 
-def play_omitting_waits(seed):
+def play_with_retained_waits(seed):
     with mock.patch("holdfast_sdk._workflow.waits._MAX_REPEATED", 0):
         return play_in_memory(seed, _some_faults(seed)).oracle.counts
 
@@ -170,14 +170,14 @@ def main():
     parser.add_argument("--stride", type=int, default=1, help="crash at only every Nth point")
     parser.add_argument("--mixes", type=int, default=3, help="how often to mix all faults")
     parser.add_argument("--rerun", action="store_true", help="repair mostly with --rerun")
-    parser.add_argument("--keep", action="store_true", help="keep workflows in memory, omit waits")
+    parser.add_argument("--keep", action="store_true", help="keep the workflows in memory")
     args = parser.parse_args()
     gc.freeze()
     counts = Counter(violations=0)
     for seed in range(args.first_seed, args.first_seed + args.count):
         try:
             if args.keep:
-                counts.update(compare_with_replays(seed) + play_omitting_waits(seed))
+                counts.update(compare_with_replays(seed) + play_with_retained_waits(seed))
                 continue
             scenario = rerun_scenario_of(seed) if args.rerun else scenario_of(seed)
             counts.update(play_with_faults(scenario, seed, stride=args.stride, mixes=args.mixes))

@@ -8,7 +8,6 @@ import itertools
 import math
 from dataclasses import dataclass
 
-from . import outlook
 from .journal import FROM_END, Continuation, Entry, Journal, Rerun
 from .waits import offer_of, ready_first
 
@@ -58,6 +57,9 @@ class Node:
         self._started_ms = self.now_ms
         self._continued = False
         self._offered = {}
+        self._retained = {}
+        """The sets of waits by their tokens."""
+        self._wait_tokens = itertools.count(1)
         self._ran_once = set()
         self._room_ms = {}
         """When other jobs leave room for the permit of a step."""
@@ -131,7 +133,7 @@ class Node:
             "strict": True,
             "epoch": self.epoch,
             "cancel_reason": self.cancel_reason,
-            "workflow": times | {"continued": self._continued, "may_omit_waits": True},
+            "workflow": times | {"continued": self._continued},
             "journal": self.journal.messages(),
         }
 
@@ -168,7 +170,7 @@ class Node:
         status = {"state": "running", "now_ms": self.now_ms, "recheck_ms": _POLL_MS}
         status |= {"offers": [], "resolved": [], "granted": []}
         status["recorded"] = [self._record(record) for record in request["records"]]
-        has_waits = request.get("waits") or request.get("until_ms") or "omitted" in request
+        has_waits = request.get("waits") or request.get("until_ms") or "wait_changes" in request
         if turns := request.get("turns"):
             assert not (turns["inputs"] and has_waits), "a request has both inputs and waits"
             inputs = [path for path in turns["inputs"] if path in self.journal.outcomes]
@@ -205,7 +207,7 @@ class Node:
                 fields = {"number": next(self.values), "send_path": f"{path}/send"}
                 entry = Entry("question", path, fields)
             case {"spawn": _}:
-                entry = Entry("spawn", path, {"child_id": f"job/{path}"})
+                entry = Entry("spawn", path, {})
                 self._run_child(entry)
             case _:
                 return None
@@ -258,10 +260,30 @@ class Node:
 
     # Waits.
 
+    def _retain(self, changes, status):
+        """Returns the retained waits, or None for a miss."""
+        waits = self._retained.pop(changes["token"]) if changes["token"] else {}
+        if changes["token"] and self._rng.random() < 0.1:
+            return None
+        for id in changes["removed"]:
+            waits.pop(id, None)
+        waits |= {wait["id"]: wait for wait in changes["added"]}
+        paths = sorted(wait["path"] for wait in waits.values())
+        assert paths == changes["awaited"], "the retained waits are not those that are open"
+        status["wait_token"] = str(next(self._wait_tokens))
+        self._retained[status["wait_token"]] = waits
+        return list(waits.values())
+
     def _wait(self, request, status):
         journal, now_ms = self.journal, self.now_ms
+        status["wait_token"] = ""
+        changes = request.get("wait_changes")
+        retained = self._retain(changes, status) if changes else []
+        if retained is None:
+            status["recheck_ms"] = 1
+            return
         times, takable = [], []
-        for wait in request["waits"]:
+        for wait in retained + request["waits"]:
             path = wait["path"]
             assert path not in journal.outcomes, f"{path} has a wait after its outcome"
             if "permit" in wait:
@@ -272,31 +294,17 @@ class Node:
                     status["resolved"].append(start.message())
             else:
                 takable.append(wait)
-        omitted = request.get("omitted", {})
-        if omitted:
-            status["outlook"], first = outlook.respond(journal, request, takable, now_ms)
-            complete = [*takable, *request["indexed"]]
-            complete = [wait for wait in complete if "not_before" not in wait]
-            earliest_ms = ready_first(journal, complete, request["until_ms"], now_ms).ready_ms
-            # A worker cannot know when a child that is still running will end.
-            is_unknown = not status["outlook"] or (omitted["children"] and earliest_ms > now_ms)
-            assert is_unknown or first.ready_ms <= earliest_ms, "the first wait was omitted"
-        else:
-            first = ready_first(journal, takable, request["until_ms"], now_ms)
-        if first.ready_ms <= now_ms and first.outcomes is not None:
+        first = ready_first(journal, takable, request["until_ms"], now_ms)
+        if first.ready_ms <= now_ms:
             self._offered = {outcome.path: outcome for outcome in first.outcomes}
             status["offers"] = [offer_of(outcome) for outcome in first.outcomes]
             status["timer_due"] = not first.outcomes
         wake_ms = min([first.ready_ms, *times])
-        longest_ms = _POLL_MS if takable or omitted or self.permits else _MAX_RECHECK_MS
+        longest_ms = _POLL_MS if takable or self.permits else _MAX_RECHECK_MS
         status["recheck_ms"] = max(1, min(wake_ms - now_ms, longest_ms))
         if request["suspend"] and wake_ms > now_ms + _SHORT_WAIT_MS:
-            if omitted.get("children"):
-                status["outlook"]["needs_children"] = True
-                return
             status["state"] = "suspended"
             self._listens = any(journal.starts[wait["path"]].kind == "listen" for wait in takable)
-            self._listens |= bool(omitted.get("signals"))
             self._suspend(wake_ms)
 
     def _acquire(self, path, request, status):

@@ -62,7 +62,8 @@ class SimulatedHost(Host):
     recording = Recording(tracebacks=False, arguments=False)
 
     def __init__(self, trial, job):
-        super().__init__(_Lease(job, math.inf, 0), Kind(Handler(_DEFINITION, self._workflow, 1)))
+        handler = Handler(_DEFINITION, self._workflow, 1, keep_in_memory=bool(trial.caches))
+        super().__init__(_Lease(job, math.inf, 0), Kind(handler))
         self._cache = trial.caches and trial.caches.assign(job)
         if not self._cache:
             self.inherit(job)
@@ -157,9 +158,10 @@ class SimulatedHost(Host):
         writes = request["records"] or "turns" in request or request.get("suspend") or has_permits
         if not await self._reaches_node(writes):
             return {"state": "lost"}
-        if "omitted" in request:
-            self._trial.oracle.counts["requests that omit waits"] += 1
-            request = request | {"indexed": list(self._indexed_waits())}
+        if changes := request.get("wait_changes"):
+            self._trial.oracle.counts["requests with a wait token"] += bool(changes["token"])
+            calls = [call for call in self._attempt.workflow.open.values() if not call.body]
+            changes["awaited"] = sorted(call.path for call in calls for _ in call.waiters)
         permits = self._node.permits
         status = self._node.advance(request)
         if status["state"] == "suspended":
@@ -170,13 +172,6 @@ class SimulatedHost(Host):
             raise Halted
         self.watch.knows_of_cancellation |= "cancel_reason" in status
         return status
-
-    def _indexed_waits(self):
-        """Yields all that a request may omit, so that the node can check its choice."""
-        for call in self._attempt.workflow.waiting.values():
-            for waiter in call.waiters:
-                group = waiter if waiter.remaining > 1 else (waiter, call)
-                yield {"path": call.path, "group": group, "settle": waiter.settle}
 
     def is_draining(self):
         return self._draining

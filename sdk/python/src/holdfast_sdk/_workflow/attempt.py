@@ -273,14 +273,23 @@ class Attempt:
             await self._fire(agenda.timer)
         elif question := self._question_for(agenda):
             self._asked = question
-            listing = agenda.index.listing(self._writes.now_ms) if agenda.index else {}
-            waits = [*listing.get("waits", ()), *agenda.waits]
-            listing["waits"] = [wait | self._rejections.get(wait["path"], {}) for wait in waits]
-            status = await self._writes.write(question=question | listing)
+            status = await self._writes.write(question=question | self._waits_of(agenda))
             self._ask_at = self._host.loop.time() + (status["recheck_ms"] or 1000) / 1000
-            await self._apply(status, agenda)
+            await self._apply(status, agenda.timer)
         elif self._writes.due:
             await self._store([])
+
+    def _waits_of(self, agenda: Agenda) -> Message:
+        waits = [wait | self._rejections.get(wait["path"], {}) for wait in agenda.waits]
+        if not agenda.retains:
+            return {"waits": waits}
+        changes = self.workflow.waits.take_changes()
+        changes["rejected"] = [
+            {"path": path, **rejection}
+            for path, rejection in self._rejections.items()
+            if self.workflow.calls[path].type == "signal" and path in self.workflow.open
+        ]
+        return {"waits": waits, "wait_changes": changes}
 
     def _warn_of_lingering_tasks(self) -> None:
         loop = self.workflow.loop
@@ -309,7 +318,7 @@ class Attempt:
         timer_in = self._timer_at() - now
         suspend = not agenda.busy and timer_in > _SHORT_WAIT_SECONDS
         question = {"waits": agenda.waits, "until_ms": agenda.until_ms, "suspend": suspend}
-        if timer_in <= 0 or (agenda.index and agenda.index.changed):
+        if timer_in <= 0 or (agenda.retains and self.workflow.waits.changed):
             return question
         may_skip_time = agenda.timer and host.lease.job.get("time_skipping")
         if not (agenda.has_waits or suspend or may_skip_time):
@@ -327,17 +336,13 @@ class Attempt:
             problem += f". A task that was never awaited has raised {errors[0]!r}"
         self.workflow.abort(codes.NOT_DETERMINISTIC, problem)
 
-    async def _apply(self, status: Message, agenda: Agenda) -> None:
+    async def _apply(self, status: Message, timer: str) -> None:
         workflow, offers = self.workflow, status["offers"]
         self._note_resolved(status)
         verdicts = {
             each["path"]: rejection_of(workflow.calls[each["path"]], each) for each in offers
         }
         self._rejections = {path: verdict for path, verdict in verdicts.items() if verdict}
-        if agenda.index:
-            agenda.index.note(status, rejected=bool(self._rejections))
-            if agenda.index.changed:
-                self._host.news.set()
         if any(map(status.get, ("offers", "resolved", "granted", "stale", "timer_due"))):
             self._asked = {}
             self._host.news.set()
@@ -346,7 +351,7 @@ class Attempt:
         if any(entry["done"] for entry in status["resolved"]):
             return  # a denial is stored already, and a rerun delivers outcomes in that order
         if status.get("timer_due"):
-            await self._fire(agenda.timer)
+            await self._fire(timer)
         elif offers and not self._rejections:
             # The signals of a group go alone, since a child's turn may end the wait for them.
             offers = [offer for offer in offers if offer.get("valueless")] or offers

@@ -48,6 +48,8 @@ class Waiter:
     remaining: int = 1
     settle: bool = False
     """A failure counts like any other outcome."""
+    group: int = 0
+    """Its number among the retained waits, if it awaits several calls."""
 
 
 @dataclass(eq=False, slots=True)

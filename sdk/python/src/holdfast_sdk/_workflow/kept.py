@@ -61,8 +61,6 @@ class Kept:
     async def catch_up(self, host: Host) -> None:
         """Delivers the inputs that other workers have stored meanwhile."""
         replay, workflow = self.replay, self.replay.workflow
-        if workflow.index:  # only the new pages have the IDs of its latest children
-            workflow.index.note(self._host.ending)
         for call in filter(None, map(workflow.call_at, host.paths_read)):
             if call.path in workflow.open:
                 workflow.check_pending(call)

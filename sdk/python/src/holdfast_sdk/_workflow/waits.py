@@ -9,12 +9,11 @@ from .calls import Call, Waiter
 from .execution import Execution
 from .host import Host
 from .steps import Steps
-from .wait_index import WaitIndex
 from .workflow import Workflow
 
 # Every settlement repeats the waits, so a wide job sends only the oldest of those that are alike.
 _MAX_ALIKE = 250
-# Up to this many waits are cheaper to repeat in each request than to index.
+# Up to this many waits are cheaper to repeat in each request than to retain.
 _MAX_REPEATED = 32
 
 
@@ -23,8 +22,9 @@ class Agenda:
 
     def __init__(self, host: Host, workflow: Workflow, steps: Steps) -> None:
         self.waits: list[Message] = []
-        self.index: WaitIndex | None = None
-        """If it is set, it has the timers, signal waits and children, which `waits` then lacks."""
+        has_many = len(workflow.waits.all) > _MAX_REPEATED
+        self.retains = has_many and workflow.waits.token is not None and not workflow.holds_items()
+        """The node retains the timers, signal waits and children, so `waits` lacks them."""
         self.startable: list[Execution] = []
         has_runs = bool(steps.running or steps.finished or steps.unwinding)
         self.busy = has_runs or steps.undos.holds_suspension
@@ -46,18 +46,16 @@ class Agenda:
                 self.busy = True  # it has yet to get its number
             else:
                 self._add_wait(call)
-        self.has_waits = bool(self.waits or self.index)
+        self.has_waits = bool(self.waits) or self.retains
 
     def _choose_calls(self) -> Iterable[Call]:
         workflow = self._workflow
+        if self.retains:
+            return workflow.unstarted.values()
         if len(workflow.open) <= _MAX_REPEATED:
             return workflow.open.values()
-        may_omit = self._host.lease.job["workflow"].get("may_omit_waits")
-        if len(workflow.waiting) <= _MAX_REPEATED or not may_omit or workflow.holds_items():
-            return [*workflow.waiting.values(), *workflow.unstarted.values()]
-        workflow.index = workflow.index or WaitIndex(workflow.journal, workflow.waiting.values())
-        self.index = workflow.index
-        return workflow.unstarted.values()
+        awaited = dict.fromkeys(call for call, _ in workflow.waits.all)
+        return [*awaited, *workflow.unstarted.values()]  # thousands of steps may be running
 
     def _add_run(self, run: Execution) -> None:
         if run.task:

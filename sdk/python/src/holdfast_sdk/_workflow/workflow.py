@@ -29,7 +29,7 @@ from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
-from .wait_index import WaitIndex
+from .open_waits import OpenWaits
 
 _MAX_CANCELS = 100
 
@@ -82,10 +82,7 @@ class Workflow:
         self.calls: dict[str, Call] = {}
         self.open: dict[str, Call] = {}
         """The calls that some branch is awaiting."""
-        self.waiting: dict[str, Call] = {}
-        """The open timers, signal waits and children."""
-        self.index: WaitIndex | None = None
-        """An index of those, from when they were first too many for a request."""
+        self.waits = OpenWaits()
         self.unstarted: OrderedDict[str, Call] = OrderedDict()
         """The open steps and questions, except from a function's start until it is settled."""
         self.first_context = contextvars.copy_context()
@@ -215,7 +212,6 @@ class Workflow:
     def close(self) -> None:
         """Unwinds the tasks. Their further calls block, so nothing that they do has an effect."""
         self.loop.closed = self.replaying = True
-        self.index = None
         for _ in range(_MAX_CANCELS):
             if not self.loop.tasks:
                 break
@@ -238,8 +234,8 @@ class Workflow:
         call.body = call.body and call.body.without_args()  # they may be large
         call.turn = self.loop.turn
         for waiter in call.waiters:
-            if self.index and call.path in self.waiting:
-                self.index.remove(call, waiter)
+            if not call.body:
+                self.waits.remove(call, waiter)
             waiter.remaining -= 1
             over = not waiter.remaining or (call.failed and not waiter.settle)
             if over and not waiter.future.done():
@@ -326,8 +322,8 @@ class Workflow:
         finally:
             for call in calls:
                 del call.waiters[waiter]
-                if self.index and call.path in self.waiting:
-                    self.index.remove(call, waiter)
+                if not call.body:
+                    self.waits.remove(call, waiter)
                 if not call.waiters:
                     self._close_call(call)
 
@@ -346,14 +342,13 @@ class Workflow:
         if call.body:
             self.unstarted[call.path] = call
         else:
-            self.waiting[call.path] = call
-            if self.index:
-                self.index.add(call, waiter)
+            self.waits.add(call, waiter)
         self.check_pending(call)
 
     def _close_call(self, call: Call) -> None:
-        for calls in (self.open, self.waiting, self.unstarted, self.pending):
-            calls.pop(call.path, None)
+        self.open.pop(call.path, None)
+        self.unstarted.pop(call.path, None)
+        self.pending.pop(call.path, None)
 
     def check_pending(self, call: Call) -> None:
         """Makes an open call pending if its outcome is stored."""

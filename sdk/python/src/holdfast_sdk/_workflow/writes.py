@@ -18,6 +18,8 @@ _MAX_RECORDS = 900
 _SHARED_BYTES = MAX_VALUE_BYTES // 8
 # Each warning is an event of the job, and a loop may have the same problem in every iteration.
 _MAX_WARNINGS = 5
+# A shorter attempt would make the node retain its waits for nothing, unless the workflow is kept.
+_MIN_ASKS = 4
 _STEP_RECORDS = {"result", "large_result", "failure", "sent_within_ms", "release"}
 
 
@@ -50,6 +52,7 @@ class Writes:
         self._steps = steps
         self._started_ms = started_ms
         self._numbers = itertools.count(1)
+        self._asks = 0
         self._reports = itertools.count(1)
         self._warnings: defaultdict[str, int] = defaultdict(int)
         self._warned: set[str] = set()
@@ -130,6 +133,10 @@ class Writes:
         request["cleaning_up"] = self._workflow.cancel_reason is not None
         large = next(filter(None, map(_large_in, records)), None)
         status = await host.advance(request, large, self._is_repeatable(request))
+        if "wait_token" in status:
+            self._asks += 1
+            if self._asks >= _MIN_ASKS or host.kind.handler.keep_in_memory:
+                self._workflow.waits.token = status["wait_token"]
         if status["state"] == "suspended" and request.get("suspend"):
             # A delayed copy of an earlier request may have suspended the job instead.
             self.suspended = len(status.get("recorded", ())) == len(records)
