@@ -47,7 +47,6 @@ type Attempt struct {
 	checkAtMs uint64
 	// takenAtMs is when a wait last ended.
 	takenAtMs uint64
-	wideLooks int
 	awaits    *jobs.Condition
 
 	news  chan struct{}

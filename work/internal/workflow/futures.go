@@ -57,6 +57,7 @@ func (w *Workflow) resolve(f *Future, failed bool) {
 		}
 	}
 	for _, group := range f.groups {
+		w.index.prune(f, group)
 		w.countMember(group, f)
 	}
 }
@@ -72,6 +73,7 @@ func (w *Workflow) countMember(group, member *Future) {
 func (w *Workflow) wake(waiting *waiter) {
 	for _, f := range waiting.futures {
 		f.waiters = slices.DeleteFunc(f.waiters, func(other *waiter) bool { return other == waiting })
+		w.index.prune(f, nil)
 	}
 	waiting.woken = true
 	waiting.unwatch()

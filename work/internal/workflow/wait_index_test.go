@@ -57,7 +57,7 @@ func (x *fixture) readyAfter(d time.Duration, shape int) program {
 }
 
 func TestManyWaits_EndInTheOrderOfTheirReadiness(t *testing.T) {
-	for _, mode := range []string{"idle", "beside_a_step", "after_an_outage"} {
+	for _, mode := range []string{"idle", "kept", "beside_a_step", "after_an_outage"} {
 		inBubble(t, mode, func(x *fixture) {
 			const count = 90
 			seed := rand.Uint64()
@@ -74,7 +74,12 @@ func TestManyWaits_EndInTheOrderOfTheirReadiness(t *testing.T) {
 				p = sequence(background(step("stalls", stalls)), p)
 			}
 			x.serveTimedChildren()
-			stop := x.start(p)
+			var options []work.HandlerOption
+			if mode == "kept" {
+				options = append(options, work.KeepInMemory())
+			}
+			x.submit()
+			stop := x.serve(p, options...)
 			if mode == "after_an_outage" {
 				x.awaitSuspension()
 				stop()
@@ -113,6 +118,11 @@ func TestLongWorkflows_CostLinearly(t *testing.T) {
 			x.serve(wide(count, func(ctx context.Context, f *flow, i int) error {
 				return sleep("t", time.Duration(i)*time.Millisecond)(ctx, f)
 			}))
+		},
+		"kept_with_a_timer_for_each_attempt": func(x *fixture, count int) {
+			x.serve(wide(count, func(ctx context.Context, f *flow, i int) error {
+				return sleep("t", time.Duration(i)*time.Second)(ctx, f)
+			}), work.KeepInMemory())
 		},
 		"staggered_children": func(x *fixture, count int) {
 			x.serveTimedChildren()

@@ -34,8 +34,8 @@ type outlook struct {
 	// inWorker keeps the job from being suspended, and news means that a step can proceed.
 	inWorker, news bool
 	permitSoon     bool
-	// These mean that the index has such waits, which the condition lacks.
-	omitsSignals, omitsChildren bool
+	// omitsChildren means that the index awaits children, which the condition lacks.
+	omitsChildren bool
 	// denied means that the failure of a step has become pending. No wait may overtake it, because a rerun
 	// delivers outcomes in their stored order.
 	denied bool
@@ -67,7 +67,7 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 	if err := a.acquire(plan.permits, next); err != nil {
 		return err
 	}
-	if !next.denied && (len(plan.waits) > 0 || w.index != nil || timerDue) {
+	if !next.denied && (len(plan.waits) > 0 || w.index != nil && w.index.Len() > 0 || timerDue) {
 		if err := a.takeFirst(plan, next); err == ErrOutdated {
 			a.dropIndex()
 		} else if err != nil {
@@ -89,7 +89,8 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 		a.endBackoffs(next.unclaimed)
 		return nil
 	}
-	if w.index != nil { // a suspension needs the conditions of all waits
+	// A suspension names all children, which the next attempt reads again. A waiver depends on wokenByMember.
+	if w.index != nil && (w.index.hasHadChildren || len(next.waivable) > 0) {
 		a.dropIndex()
 		return nil
 	}
@@ -98,10 +99,10 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 
 func (o *outlook) awaitsChildren() bool { return len(o.Children) > 0 || o.omitsChildren }
 
-// addDeadline takes that of a timer or a group of timers, or 0.
-func (o *outlook) addDeadline(untilMs, nowMs uint64) {
-	o.Add(jobs.Condition{UntilMs: untilMs})
-	o.inWorker = o.inWorker || untilMs > 0 && untilMs <= nowMs+shortTimerMs
+// addWithTimer adds a condition whose deadline, if any, is that of a timer or a group of timers.
+func (o *outlook) addWithTimer(c jobs.Condition, nowMs uint64) {
+	o.Add(c)
+	o.inWorker = o.inWorker || c.UntilMs > 0 && c.UntilMs <= nowMs+shortTimerMs
 }
 
 func (o *outlook) recheckAtMs(nowMs, tookMs uint64) uint64 {
@@ -109,7 +110,7 @@ func (o *outlook) recheckAtMs(nowMs, tookMs uint64) uint64 {
 	switch {
 	case o.permitSoon:
 		return min(atMs, nowMs+permitPollMs)
-	case o.Listens() || o.omitsSignals || o.awaitsChildren() || o.Permits:
+	case o.Listens() || o.awaitsChildren() || o.Permits:
 		const longestMs = 2000 // the look may have waited for an election
 		return min(atMs, nowMs+min(max(pollMs, pollShare*tookMs), longestMs))
 	}
@@ -186,22 +187,20 @@ func (a *Attempt) takeFirst(plan *agenda, next *outlook) error {
 		case wait.Outcome != nil:
 			next.wokenByMember = next.wokenByMember || wait.ReadyMs >= journal.PreviousLease(a.Job).ClaimedAtMs
 		case grouped.Add(wait.Group, wait.Settle, wait.Condition):
-		case wait.UntilMs > 0 && !wait.Listens():
-			next.addDeadline(wait.UntilMs, nowMs)
+		case !wait.Listens():
+			next.addWithTimer(wait.Condition, nowMs)
 		default:
 			next.Add(wait.Condition)
 		}
 	}
-	groups := grouped.Condition()
-	next.Add(groups)
-	next.addDeadline(groups.UntilMs, nowMs)
+	next.addWithTimer(grouped.Condition(), nowMs)
 	return nil
 }
 
 // readWaits returns the current state of the waits, all at one time, so that none overtakes an earlier one.
 func (a *Attempt) readWaits(calls []awaitedCall, next *outlook) (waits []*jobs.WorkflowWait, nowMs uint64, err error) {
-	if index := a.live.index; index != nil {
-		return index.read(calls, next)
+	if a.live.index != nil {
+		return a.readIndexed(calls, next)
 	}
 	children, nowMs, err := a.host.Refresh(a.childrenOf(calls), false)
 	return a.statesOf(calls, children, nowMs), nowMs, err

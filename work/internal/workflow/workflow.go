@@ -59,7 +59,8 @@ type Workflow struct {
 	waiters list.List
 	awaited []awaitedCall
 	// index is nil unless there are many waits.
-	index *waitIndex
+	index      *waitIndex
+	wideChecks int
 	// finished counts the futures that are done.
 	finished int
 	// failedBranches has the futures of work.Go that have errors.
