@@ -48,17 +48,22 @@ func (j *journalIndex) takeWaits(token string) *retainedWaits {
 	return r
 }
 
-// retainWaits gives the waits a new token. The caller has locked the journal.
-func (c *journalCache) retainWaits(jobID string, j *parsedJournal, r *retainedWaits) {
+// retainWaits returns a new token, or "" if the cache has no room. The caller has locked the journal.
+func (c *journalCache) retainWaits(jobID string, j *parsedJournal, r *retainedWaits) string {
+	if !c.has(jobID) {
+		return ""
+	}
 	if len(j.waits) == maxRetained {
 		j.takeWaits(j.waits[0].token)
 	}
 	r.token = rand.Text()
 	j.waits = append(j.waits, r)
 	j.bytes += r.bytes()
-	if c.has(jobID) {
-		c.put(jobID, j)
+	c.put(jobID, j)
+	if len(j.waits) == 0 {
+		return ""
 	}
+	return r.token
 }
 
 // findWaits returns the waits that the request changes, or nil if the worker has to send all of them.
@@ -126,8 +131,7 @@ func (s *suspension) checkRetained(ctx context.Context, waits *workflowWaits) (e
 	condition.Add(jobs.Condition{UntilMs: s.lingersUntilMs()})
 	s.any.Add(condition)
 	s.inPlace = condition.UntilMs > 0 && condition.UntilMs <= s.nowMs+shortTimerMs
-	s.journals.retainWaits(s.job.ID, s.parsed, r)
-	s.status.WaitToken = new(r.token)
+	s.status.WaitToken = new(s.journals.retainWaits(s.job.ID, s.parsed, r))
 	return nil
 }
 
