@@ -1,6 +1,7 @@
 """A workflow with many open waits sends only their changes. Spec 17.4."""
 
 import asyncio
+import contextlib
 import random
 
 import pytest
@@ -31,7 +32,7 @@ def waits_per_call(requests):
     return (listed + added) / COUNT
 
 
-def test_timers(app, kind, result, requests):
+def test_each_timer_is_sent_only_a_few_times(app, kind, result, requests):
     @app.workflow(kind)
     async def job(run, _: None) -> None:
         await asyncio.gather(*(run.sleep(f"nap {n}", n / 1000) for n in range(COUNT)))
@@ -40,8 +41,8 @@ def test_timers(app, kind, result, requests):
     assert waits_per_call(requests) < 10
 
 
-@pytest.mark.parametrize("names", [1, COUNT])
-def test_signals_are_delivered_in_their_order(app, kind, requests, names):
+@pytest.mark.parametrize(("names", "workers"), [(1, 1), (COUNT, 2)])
+def test_signals_are_delivered_in_their_order(app, kind, requests, names, workers):
     @app.workflow(kind, keep_in_memory=True)
     async def job(run, _: None) -> list[int]:
         values = []
@@ -53,7 +54,9 @@ def test_signals_are_delivered_in_their_order(app, kind, requests, names):
         return values
 
     order = random.Random(1).sample(range(COUNT), COUNT)
-    with running(app):
+    with contextlib.ExitStack() as stack:
+        for _ in range(workers):
+            stack.enter_context(running(app))
         submitted = app.sync.submit(job, None)
         for n in order:
             if n % 10 == 0:
@@ -86,7 +89,17 @@ def test_children_wake_the_job(cluster, app, kind, requests, as_group):
             assert app.sync.result(submitted, timeout=30) == list(range(COUNT))
 
 
-def test_a_large_group_skips_a_signal_that_does_not_decode(app, kind):
+@pytest.mark.parametrize("misses", [False, True])
+def test_a_large_group_skips_a_signal_that_does_not_decode(app, kind, monkeypatch, misses):
+    advance = WorkerHost.advance
+
+    def spoil_token(host, request, *args):
+        if misses and request.get("wait_changes", {}).get("token"):
+            request["wait_changes"]["token"] = "unknown"
+        return advance(host, request, *args)
+
+    monkeypatch.setattr(WorkerHost, "advance", spoil_token)
+
     @app.workflow(kind, keep_in_memory=True)
     async def job(run, _: None) -> list[int]:
         await run.sleep("get a token", 0)

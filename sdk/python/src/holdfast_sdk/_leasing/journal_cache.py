@@ -54,7 +54,7 @@ class JournalCache(Generic[W]):
         self._transport, self._timeout = transport, timeout
         self._prefixes: dict[str, _Prefix] = {}
         self._workflows: dict[str, tuple[W, asyncio.Task[None]]] = {}
-        """Those that are kept beside their prefixes, each with the task that closes it."""
+        """The workflows that are kept in memory, each with the task that closes it."""
         self._size = 0
 
     async def read(

@@ -284,11 +284,7 @@ class Attempt:
         if not agenda.retains:
             return {"waits": waits}
         changes = self.workflow.waits.take_changes()
-        changes["rejected"] = [
-            {"path": path, **rejection}
-            for path, rejection in self._rejections.items()
-            if self.workflow.calls[path].type == "signal" and path in self.workflow.open
-        ]
+        changes["rejected"] = [{"path": path, **why} for path, why in self._rejections.items()]
         return {"waits": waits, "wait_changes": changes}
 
     def _warn_of_lingering_tasks(self) -> None:

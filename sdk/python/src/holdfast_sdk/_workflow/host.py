@@ -45,7 +45,7 @@ class Host(ABC):
         self.writes: list[Message] = []
         """The JobTurns of the journal."""
         self.paths_read: list[str] = []
-        """Those of the entries that this attempt has inherited."""
+        """The paths of the entries that this attempt has inherited."""
         self.uploaded: dict[str, Large] = {}
         """The large results of the latest write, which need no download."""
         self.progress: Message | None = None

@@ -24,12 +24,12 @@ class OpenWaits:
 
     def remove(self, call: Call, waiter: Waiter) -> None:
         wait = self.all.pop((call, waiter), None)
-        if wait and not self._added.pop((call, waiter), None) and self.token:
+        if wait and not self._added.pop((call, waiter), None):
             self._removed.append(wait["id"])
 
     @property
     def changed(self) -> bool:
-        return bool(self._added or self._removed or not self.token)
+        return bool(self._added or self._removed)
 
     def take_changes(self) -> Message:
         """Returns the `wait_changes` of a request, which uses up the token."""

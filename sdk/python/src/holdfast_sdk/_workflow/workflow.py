@@ -84,11 +84,11 @@ class Workflow:
         """The calls that some branch is awaiting."""
         self.waits = OpenWaits()
         self.unstarted: OrderedDict[str, Call] = OrderedDict()
-        """The open steps and questions, except from a function's start until it is settled."""
+        """The open steps and questions whose functions are neither running nor unsettled."""
         self.first_context = contextvars.copy_context()
-        """That of the attempt which has started it, with what middleware has set."""
+        """The context of the attempt that started the workflow, with what middleware has set."""
         self.resumed_context: contextvars.Context | None = None
-        """That of the current attempt, if it is a later one."""
+        """The context of the current attempt, if that has resumed the workflow."""
         self.coroutines: list[tuple[object, Any]] = []
         """The calls that it has to await, with their names."""
         self.maps: list[Slots] = []

@@ -18,7 +18,7 @@ _MAX_RECORDS = 900
 _SHARED_BYTES = MAX_VALUE_BYTES // 8
 # Each warning is an event of the job, and a loop may have the same problem in every iteration.
 _MAX_WARNINGS = 5
-# A shorter attempt would make the node retain its waits for nothing, unless the workflow is kept.
+# It pays to let the node retain waits only after several requests, or with keep_in_memory.
 _MIN_ASKS = 4
 _STEP_RECORDS = {"result", "large_result", "failure", "sent_within_ms", "release"}
 
