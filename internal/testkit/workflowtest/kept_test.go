@@ -60,8 +60,12 @@ func (w *worker) followExecutions() {
 
 // widen adds so many waits that the engine indexes them.
 func widen(ctx context.Context, run *work.Run) {
-	never := []work.Awaitable{work.Timer(ctx, run, "never", 50*week)}
-	work.Go(ctx, run, func(ctx context.Context) (any, error) { return work.Select(ctx, slices.Repeat(never, 40)...) })
+	never := work.Timer(ctx, run, "never", 50*week)
+	var groups []work.Awaitable
+	for range 40 {
+		groups = append(groups, work.Join(ctx, never))
+	}
+	work.Go(ctx, run, func(ctx context.Context) (any, error) { return work.Select(ctx, groups...) })
 }
 
 // crowd waits twice, because a first attempt is not kept.

@@ -15,12 +15,17 @@ const (
 	branchBytes   = 4 << 10
 	callBytes     = 768
 	timeoutBytes  = 256
+	indexedBytes  = 640
 )
 
 // Bytes estimates the memory of the workflow. It assumes that its variables have all delivered values.
 func (a *Attempt) Bytes() int {
 	w := a.live
-	return workflowBytes + w.branches.Len()*branchBytes + len(w.made)*callBytes + len(w.timeouts)*timeoutBytes + w.deliveredBytes
+	bytes := workflowBytes + w.branches.Len()*branchBytes + len(w.made)*callBytes + len(w.timeouts)*timeoutBytes + w.deliveredBytes
+	if w.index != nil {
+		bytes += w.index.Len() * indexedBytes
+	}
+	return bytes
 }
 
 // Idle reports whether the workflow is suspended in memory. The caller then has to resume or close it.

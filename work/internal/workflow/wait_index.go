@@ -10,10 +10,11 @@ import (
 )
 
 // A workflow gets an index after more than maxWideChecks checks of over maxNarrowWaits waits each. Fewer
-// checks cost less than the index.
+// checks cost less than the index. It is dropped below minIndexedWaits, where children are read singly.
 const (
-	maxNarrowWaits = 32
-	maxWideChecks  = 4
+	maxNarrowWaits  = 32
+	maxWideChecks   = 4
+	minIndexedWaits = 8
 )
 
 // waitIndex keeps a [jobs.WaitIndex] up to date, so that an input need not check all waits. Spec 17.4.
@@ -33,6 +34,10 @@ type waitIndex struct {
 // none has a pending outcome.
 func (a *Attempt) indexWaits(plan *agenda) *agenda {
 	w := a.live
+	if w.index != nil && w.index.Len()+len(plan.waits) < minIndexedWaits {
+		a.dropIndex()
+		return a.newAgenda()
+	}
 	if len(plan.waits) > maxNarrowWaits {
 		w.wideChecks++
 	}
@@ -70,18 +75,18 @@ func (w *Workflow) unindexedCalls() (calls []awaitedCall) {
 // addToIndex returns false if it has left out a wait that depends on more than time, signals and children.
 func (w *Workflow) addToIndex(futures []*Future, group *Future) bool {
 	defersSignals := group.defersSignals()
-	isUnfit := func(f *Future) bool {
+	cannotIndex := func(f *Future) bool {
 		c := f.call
 		return c != nil && !c.Done() && (c.Kind == journal.KindQuestion || c.item.isHeld() || defersSignals && c.Kind == journal.KindListen)
 	}
-	complete := !slices.ContainsFunc(futures, isUnfit)
+	complete := !slices.ContainsFunc(futures, cannotIndex)
 	skipsGroup := group != nil && !complete
 	for _, f := range futures {
 		switch {
 		case f.Done():
 		case f.call == nil:
 			complete = w.addToIndex(f.members, f) && complete
-		case f.call.Kind != journal.KindResult && !skipsGroup && !isUnfit(f):
+		case f.call.Kind != journal.KindResult && !skipsGroup && !cannotIndex(f):
 			w.index.add(w.journal.Journal, awaitedCall{f.call, group})
 		}
 	}
@@ -112,7 +117,9 @@ func (x *waitIndex) prune(f, group *Future) {
 		return
 	}
 	for _, member := range f.members {
-		x.prune(member, f)
+		if !member.Done() { // or it has been pruned already
+			x.prune(member, f)
+		}
 	}
 	if c := (awaitedCall{f.call, group}); f.Done() || group == nil && len(f.waiters) == 0 || group != nil && !group.isAwaited() {
 		x.Remove(x.ids[c])
@@ -143,6 +150,6 @@ func (a *Attempt) readIndexed(others []awaitedCall, next *outlook) ([]*jobs.Work
 		return wait
 	})
 	next.addWithTimer(x.Condition(), nowMs)
-	next.omitsChildren = x.AwaitedChildren() > 0
+	next.indexedChildren = x.AwaitedChildren() > 0
 	return append(waits, a.statesOf(others, finished, nowMs)...), nowMs, nil
 }

@@ -91,6 +91,27 @@ func TestManyWaits_EndInTheOrderOfTheirReadiness(t *testing.T) {
 	}
 }
 
+func TestManyWaits_SurviveTheTurnsOfAnotherWorker(t *testing.T) {
+	inBubble(t, "signals", func(x *fixture) {
+		k := x.startKeeper(mapOver(50, numbered(50, receive)...))
+		x.send("x")
+		var sent []string
+		send := func(count int) {
+			for range count {
+				name := fmt.Sprint("a", 49-len(sent))
+				sent = append(sent, name)
+				x.signal(name, 0) // which is skipped
+				x.signal(name, name)
+				x.awaitSuspension()
+			}
+		}
+		send(10)
+		k.elsewhere(func() { send(10) })
+		send(30)
+		k.ends("1 2 "+strings.Join(sent, " ")+" x", 0, 0)
+	})
+}
+
 // Every look at a wait or an entry allocates, so the bytes stand in for CPU time.
 func TestLongWorkflows_CostLinearly(t *testing.T) {
 	wide := func(count int, item func(ctx context.Context, f *flow, i int) error) program {

@@ -3,6 +3,7 @@ package workflow
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -34,8 +35,8 @@ type outlook struct {
 	// inWorker keeps the job from being suspended, and news means that a step can proceed.
 	inWorker, news bool
 	permitSoon     bool
-	// omitsChildren means that the index awaits children, which the condition lacks.
-	omitsChildren bool
+	// indexedChildren means that the index awaits children, which the condition lacks.
+	indexedChildren bool
 	// denied means that the failure of a step has become pending. No wait may overtake it, because a rerun
 	// delivers outcomes in their stored order.
 	denied bool
@@ -67,7 +68,7 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 	if err := a.acquire(plan.permits, next); err != nil {
 		return err
 	}
-	if !next.denied && (len(plan.waits) > 0 || w.index != nil && w.index.Len() > 0 || timerDue) {
+	if !next.denied && (len(plan.waits) > 0 || w.index != nil || timerDue) {
 		if err := a.takeFirst(plan, next); err == ErrOutdated {
 			a.dropIndex()
 		} else if err != nil {
@@ -89,15 +90,18 @@ func (a *Attempt) checkWaits(plan *agenda) error {
 		a.endBackoffs(next.unclaimed)
 		return nil
 	}
-	// A suspension names all children, which the next attempt reads again. A waiver depends on wokenByMember.
+	// Naming the children for a suspension, and waiving a backoff, both need a check of all waits.
 	if w.index != nil && (w.index.hasHadChildren || len(next.waivable) > 0) {
 		a.dropIndex()
 		return nil
 	}
+	if len(next.Children)+len(next.waivable) > 0 { // so an index would not outlast the next attempt either
+		w.wideChecks = 0
+	}
 	return a.suspend(plan, next)
 }
 
-func (o *outlook) awaitsChildren() bool { return len(o.Children) > 0 || o.omitsChildren }
+func (o *outlook) awaitsChildren() bool { return len(o.Children) > 0 || o.indexedChildren }
 
 // addWithTimer adds a condition whose deadline, if any, is that of a timer or a group of timers.
 func (o *outlook) addWithTimer(c jobs.Condition, nowMs uint64) {
@@ -129,7 +133,7 @@ func (a *Attempt) suspend(plan *agenda, next *outlook) error {
 	}
 	if a.live.recordedTurns <= a.live.turn {
 		if a.live.ending != nil && len(next.Signals) > 0 {
-			a.live.warn(rules.WarningStepHung, "the workflow has ended, but a branch still awaits the signal %q: cancel its context first", next.Signals[0])
+			a.live.warn(rules.WarningStepHung, "the workflow has ended, but a branch still awaits the signal %q: cancel its context first", slices.Min(next.Signals))
 		}
 		a.checkAtMs = 0
 		return a.write(nil, nil) // the write may bring news, so the waits are checked again
