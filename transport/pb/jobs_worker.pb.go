@@ -1454,7 +1454,10 @@ type JobAttemptStatus struct {
 	// For a workflow: the cluster's time.
 	NowMs *uint64 `protobuf:"varint,14,opt,name=now_ms,json=nowMs,proto3,oneof" json:"now_ms,omitempty"`
 	// For a workflow: present if until_ms has passed, and no wait was ready before that.
-	TimerDue      *bool `protobuf:"varint,15,opt,name=timer_due,json=timerDue,proto3,oneof" json:"timer_due,omitempty"`
+	TimerDue *bool `protobuf:"varint,15,opt,name=timer_due,json=timerDue,proto3,oneof" json:"timer_due,omitempty"`
+	// For a workflow's request with waits: the token for the next wait_changes. It is absent if the cluster
+	// does not support them.
+	WaitToken     *string `protobuf:"bytes,16,opt,name=wait_token,json=waitToken,proto3,oneof" json:"wait_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1592,6 +1595,13 @@ func (x *JobAttemptStatus) GetTimerDue() bool {
 		return *x.TimerDue
 	}
 	return false
+}
+
+func (x *JobAttemptStatus) GetWaitToken() string {
+	if x != nil && x.WaitToken != nil {
+		return *x.WaitToken
+	}
+	return ""
 }
 
 // HeartbeatJobsRequest has up to 1,000 leases.
@@ -2945,7 +2955,9 @@ type JobWait struct {
 	Permit *JobPermit `protobuf:"bytes,7,opt,name=permit,proto3" json:"permit,omitempty"`
 	// With the rejection of an answer: the next round takes the schema and validation of this prompt, since
 	// the answer's type may have changed. It needs format 4.
-	Prompt        *JobPrompt `protobuf:"bytes,8,opt,name=prompt,proto3" json:"prompt,omitempty"`
+	Prompt *JobPrompt `protobuf:"bytes,8,opt,name=prompt,proto3" json:"prompt,omitempty"`
+	// Identifies a wait that JobWaitChanges adds.
+	Id            uint32 `protobuf:"varint,9,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3036,6 +3048,87 @@ func (x *JobWait) GetPrompt() *JobPrompt {
 	return nil
 }
 
+func (x *JobWait) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+// JobWaitChanges changes the timers, signal waits and children that the node retains for a workflow. It
+// retains up to 25,000. This needs storage format 6.
+type JobWaitChanges struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The wait_token of the latest status, which is valid once. If it is empty, the node starts without waits.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// Oldest first.
+	Added []*JobWait `protobuf:"bytes,2,rep,name=added,proto3" json:"added,omitempty"`
+	// The IDs of the waits that have ended.
+	Removed []uint32 `protobuf:"varint,3,rep,packed,name=removed,proto3" json:"removed,omitempty"`
+	// The path, offer_id and rejection of each offer whose value does not decode.
+	Rejected      []*JobWait `protobuf:"bytes,4,rep,name=rejected,proto3" json:"rejected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobWaitChanges) Reset() {
+	*x = JobWaitChanges{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobWaitChanges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobWaitChanges) ProtoMessage() {}
+
+func (x *JobWaitChanges) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobWaitChanges.ProtoReflect.Descriptor instead.
+func (*JobWaitChanges) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *JobWaitChanges) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *JobWaitChanges) GetAdded() []*JobWait {
+	if x != nil {
+		return x.Added
+	}
+	return nil
+}
+
+func (x *JobWaitChanges) GetRemoved() []uint32 {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *JobWaitChanges) GetRejected() []*JobWait {
+	if x != nil {
+		return x.Rejected
+	}
+	return nil
+}
+
 // JobAdvance is the request for one attempt.
 type JobAdvance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3061,14 +3154,16 @@ type JobAdvance struct {
 	// For a workflow: follows the records. A request with inputs has no waits.
 	Turns *JobTurns `protobuf:"bytes,10,opt,name=turns,proto3" json:"turns,omitempty"`
 	// For a workflow: the deadline of its earliest timer without a name. It counts as a wait.
-	UntilMs       uint64 `protobuf:"varint,11,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	UntilMs uint64 `protobuf:"varint,11,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// For a workflow: its waits besides those that are listed. It counts as a wait.
+	WaitChanges   *JobWaitChanges `protobuf:"bytes,12,opt,name=wait_changes,json=waitChanges,proto3" json:"wait_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobAdvance) Reset() {
 	*x = JobAdvance{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3175,7 @@ func (x *JobAdvance) String() string {
 func (*JobAdvance) ProtoMessage() {}
 
 func (x *JobAdvance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3188,7 @@ func (x *JobAdvance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAdvance.ProtoReflect.Descriptor instead.
 func (*JobAdvance) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobAdvance) GetLease() *JobLease {
@@ -3173,6 +3268,13 @@ func (x *JobAdvance) GetUntilMs() uint64 {
 	return 0
 }
 
+func (x *JobAdvance) GetWaitChanges() *JobWaitChanges {
+	if x != nil {
+		return x.WaitChanges
+	}
+	return nil
+}
+
 // AdvanceJobsRequest has 1 to 256 attempts, each at most once.
 type AdvanceJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3183,7 +3285,7 @@ type AdvanceJobsRequest struct {
 
 func (x *AdvanceJobsRequest) Reset() {
 	*x = AdvanceJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3297,7 @@ func (x *AdvanceJobsRequest) String() string {
 func (*AdvanceJobsRequest) ProtoMessage() {}
 
 func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3310,7 @@ func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdvanceJobsRequest) GetAttempts() []*JobAdvance {
@@ -3228,7 +3330,7 @@ type AdvanceJobsResponse struct {
 
 func (x *AdvanceJobsResponse) Reset() {
 	*x = AdvanceJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3240,7 +3342,7 @@ func (x *AdvanceJobsResponse) String() string {
 func (*AdvanceJobsResponse) ProtoMessage() {}
 
 func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3253,7 +3355,7 @@ func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AdvanceJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3292,7 +3394,7 @@ type JobFinish struct {
 
 func (x *JobFinish) Reset() {
 	*x = JobFinish{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3406,7 @@ func (x *JobFinish) String() string {
 func (*JobFinish) ProtoMessage() {}
 
 func (x *JobFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3419,7 @@ func (x *JobFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFinish.ProtoReflect.Descriptor instead.
 func (*JobFinish) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JobFinish) GetLease() *JobLease {
@@ -3490,7 +3592,7 @@ type FinishJobsRequest struct {
 
 func (x *FinishJobsRequest) Reset() {
 	*x = FinishJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3604,7 @@ func (x *FinishJobsRequest) String() string {
 func (*FinishJobsRequest) ProtoMessage() {}
 
 func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3617,7 @@ func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsRequest.ProtoReflect.Descriptor instead.
 func (*FinishJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FinishJobsRequest) GetAttempts() []*JobFinish {
@@ -3535,7 +3637,7 @@ type FinishJobsResponse struct {
 
 func (x *FinishJobsResponse) Reset() {
 	*x = FinishJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3649,7 @@ func (x *FinishJobsResponse) String() string {
 func (*FinishJobsResponse) ProtoMessage() {}
 
 func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3662,7 @@ func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsResponse.ProtoReflect.Descriptor instead.
 func (*FinishJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FinishJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3588,7 +3690,7 @@ type JobSchedule struct {
 
 func (x *JobSchedule) Reset() {
 	*x = JobSchedule{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3600,7 +3702,7 @@ func (x *JobSchedule) String() string {
 func (*JobSchedule) ProtoMessage() {}
 
 func (x *JobSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3613,7 +3715,7 @@ func (x *JobSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSchedule.ProtoReflect.Descriptor instead.
 func (*JobSchedule) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobSchedule) GetName() string {
@@ -3662,7 +3764,7 @@ type ScheduleJobsRequest struct {
 
 func (x *ScheduleJobsRequest) Reset() {
 	*x = ScheduleJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +3776,7 @@ func (x *ScheduleJobsRequest) String() string {
 func (*ScheduleJobsRequest) ProtoMessage() {}
 
 func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +3789,7 @@ func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScheduleJobsRequest) GetWorkerId() string {
@@ -3715,7 +3817,7 @@ type ScheduleJobsResponse struct {
 
 func (x *ScheduleJobsResponse) Reset() {
 	*x = ScheduleJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3727,7 +3829,7 @@ func (x *ScheduleJobsResponse) String() string {
 func (*ScheduleJobsResponse) ProtoMessage() {}
 
 func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3740,7 +3842,7 @@ func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ScheduleJobsResponse) GetWarnings() []string {
@@ -3899,7 +4001,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"journalEnd\x88\x01\x01B\x10\n" +
 	"\x0e_journal_afterB\r\n" +
 	"\v_journal_idB\x0e\n" +
-	"\f_journal_end\"\x8f\x05\n" +
+	"\f_journal_end\"\xc2\x05\n" +
 	"\x10JobAttemptStatus\x12.\n" +
 	"\x05retry\x18\x01 \x01(\v2\x18.holdfast.v1.ErrorDetailR\x05retry\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.holdfast.v1.JobAttemptStateR\x05state\x12+\n" +
@@ -3917,11 +4019,14 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05stale\x18\f \x03(\tR\x05stale\x12+\n" +
 	"\x05turns\x18\r \x01(\v2\x15.holdfast.v1.JobTurnsR\x05turns\x12\x1a\n" +
 	"\x06now_ms\x18\x0e \x01(\x04H\x01R\x05nowMs\x88\x01\x01\x12 \n" +
-	"\ttimer_due\x18\x0f \x01(\bH\x02R\btimerDue\x88\x01\x01B\x10\n" +
+	"\ttimer_due\x18\x0f \x01(\bH\x02R\btimerDue\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"wait_token\x18\x10 \x01(\tH\x03R\twaitToken\x88\x01\x01B\x10\n" +
 	"\x0e_cancel_reasonB\t\n" +
 	"\a_now_msB\f\n" +
 	"\n" +
-	"_timer_due\"\x90\x01\n" +
+	"_timer_dueB\r\n" +
+	"\v_wait_token\"\x90\x01\n" +
 	"\x14HeartbeatJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12-\n" +
 	"\x06leases\x18\x02 \x03(\v2\x15.holdfast.v1.JobLeaseR\x06leases\x12\x19\n" +
@@ -4030,7 +4135,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12!\n" +
 	"\tvalueless\x18\x05 \x01(\bH\x00R\tvalueless\x88\x01\x01B\f\n" +
 	"\n" +
-	"_valueless\"\xfe\x01\n" +
+	"_valueless\"\x8e\x02\n" +
 	"\aJobWait\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x19\n" +
@@ -4039,7 +4144,13 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05group\x18\x05 \x01(\rR\x05group\x12\x16\n" +
 	"\x06settle\x18\x06 \x01(\bR\x06settle\x12.\n" +
 	"\x06permit\x18\a \x01(\v2\x16.holdfast.v1.JobPermitR\x06permit\x12.\n" +
-	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\"\xc6\x03\n" +
+	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\x12\x0e\n" +
+	"\x02id\x18\t \x01(\rR\x02id\"\x9e\x01\n" +
+	"\x0eJobWaitChanges\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12*\n" +
+	"\x05added\x18\x02 \x03(\v2\x14.holdfast.v1.JobWaitR\x05added\x12\x18\n" +
+	"\aremoved\x18\x03 \x03(\rR\aremoved\x120\n" +
+	"\brejected\x18\x04 \x03(\v2\x14.holdfast.v1.JobWaitR\brejected\"\x86\x04\n" +
 	"\n" +
 	"JobAdvance\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x120\n" +
@@ -4056,7 +4167,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"on_suspend\x18\t \x03(\v2\x16.holdfast.v1.JobRecordR\tonSuspend\x12+\n" +
 	"\x05turns\x18\n" +
 	" \x01(\v2\x15.holdfast.v1.JobTurnsR\x05turns\x12\x19\n" +
-	"\buntil_ms\x18\v \x01(\x04R\auntilMs\"I\n" +
+	"\buntil_ms\x18\v \x01(\x04R\auntilMs\x12>\n" +
+	"\fwait_changes\x18\f \x01(\v2\x1b.holdfast.v1.JobWaitChangesR\vwaitChanges\"I\n" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
@@ -4136,7 +4248,7 @@ func file_holdfast_v1_jobs_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(JobCallType)(0),              // 0: holdfast.v1.JobCallType
 	(JobTraceEventType)(0),        // 1: holdfast.v1.JobTraceEventType
@@ -4167,99 +4279,103 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*JobRecord)(nil),             // 26: holdfast.v1.JobRecord
 	(*JobOffer)(nil),              // 27: holdfast.v1.JobOffer
 	(*JobWait)(nil),               // 28: holdfast.v1.JobWait
-	(*JobAdvance)(nil),            // 29: holdfast.v1.JobAdvance
-	(*AdvanceJobsRequest)(nil),    // 30: holdfast.v1.AdvanceJobsRequest
-	(*AdvanceJobsResponse)(nil),   // 31: holdfast.v1.AdvanceJobsResponse
-	(*JobFinish)(nil),             // 32: holdfast.v1.JobFinish
-	(*FinishJobsRequest)(nil),     // 33: holdfast.v1.FinishJobsRequest
-	(*FinishJobsResponse)(nil),    // 34: holdfast.v1.FinishJobsResponse
-	(*JobSchedule)(nil),           // 35: holdfast.v1.JobSchedule
-	(*ScheduleJobsRequest)(nil),   // 36: holdfast.v1.ScheduleJobsRequest
-	(*ScheduleJobsResponse)(nil),  // 37: holdfast.v1.ScheduleJobsResponse
-	(*JobWorkflowHandler)(nil),    // 38: holdfast.v1.JobWorkflowHandler
-	(*JobError)(nil),              // 39: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 40: holdfast.v1.StoredValue
-	(*JobTurns)(nil),              // 41: holdfast.v1.JobTurns
-	(*Label)(nil),                 // 42: holdfast.v1.Label
-	(*JobWorkflowAttempt)(nil),    // 43: holdfast.v1.JobWorkflowAttempt
-	(*FailureLink)(nil),           // 44: holdfast.v1.FailureLink
-	(*ErrorDetail)(nil),           // 45: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 46: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 47: holdfast.v1.JobSpec
-	(*Amount)(nil),                // 48: holdfast.v1.Amount
-	(*LargeValue)(nil),            // 49: holdfast.v1.LargeValue
-	(*JobWorkflowEnd)(nil),        // 50: holdfast.v1.JobWorkflowEnd
-	(ScheduleOverlap)(0),          // 51: holdfast.v1.ScheduleOverlap
+	(*JobWaitChanges)(nil),        // 29: holdfast.v1.JobWaitChanges
+	(*JobAdvance)(nil),            // 30: holdfast.v1.JobAdvance
+	(*AdvanceJobsRequest)(nil),    // 31: holdfast.v1.AdvanceJobsRequest
+	(*AdvanceJobsResponse)(nil),   // 32: holdfast.v1.AdvanceJobsResponse
+	(*JobFinish)(nil),             // 33: holdfast.v1.JobFinish
+	(*FinishJobsRequest)(nil),     // 34: holdfast.v1.FinishJobsRequest
+	(*FinishJobsResponse)(nil),    // 35: holdfast.v1.FinishJobsResponse
+	(*JobSchedule)(nil),           // 36: holdfast.v1.JobSchedule
+	(*ScheduleJobsRequest)(nil),   // 37: holdfast.v1.ScheduleJobsRequest
+	(*ScheduleJobsResponse)(nil),  // 38: holdfast.v1.ScheduleJobsResponse
+	(*JobWorkflowHandler)(nil),    // 39: holdfast.v1.JobWorkflowHandler
+	(*JobError)(nil),              // 40: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 41: holdfast.v1.StoredValue
+	(*JobTurns)(nil),              // 42: holdfast.v1.JobTurns
+	(*Label)(nil),                 // 43: holdfast.v1.Label
+	(*JobWorkflowAttempt)(nil),    // 44: holdfast.v1.JobWorkflowAttempt
+	(*FailureLink)(nil),           // 45: holdfast.v1.FailureLink
+	(*ErrorDetail)(nil),           // 46: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 47: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 48: holdfast.v1.JobSpec
+	(*Amount)(nil),                // 49: holdfast.v1.Amount
+	(*LargeValue)(nil),            // 50: holdfast.v1.LargeValue
+	(*JobWorkflowEnd)(nil),        // 51: holdfast.v1.JobWorkflowEnd
+	(ScheduleOverlap)(0),          // 52: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
-	38, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
+	39, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
 	0,  // 2: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	39, // 3: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	40, // 4: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
-	41, // 5: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
+	40, // 3: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	41, // 4: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	42, // 5: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
 	1,  // 6: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
 	5,  // 7: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	42, // 8: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	43, // 8: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
 	6,  // 9: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	40, // 10: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	41, // 10: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
 	7,  // 11: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
 	8,  // 12: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
-	43, // 13: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
-	44, // 14: holdfast.v1.JobAttempt.failure_of:type_name -> holdfast.v1.FailureLink
+	44, // 13: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
+	45, // 14: holdfast.v1.JobAttempt.failure_of:type_name -> holdfast.v1.FailureLink
 	3,  // 15: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	9,  // 16: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
 	6,  // 17: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
 	7,  // 18: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
-	45, // 19: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	46, // 19: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
 	2,  // 20: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	39, // 21: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	40, // 21: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
 	6,  // 22: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
 	6,  // 23: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
 	27, // 24: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
-	41, // 25: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
+	42, // 25: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
 	3,  // 26: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	5,  // 27: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
 	14, // 28: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
 	17, // 29: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	46, // 30: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	47, // 31: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	48, // 32: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
-	48, // 33: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
+	47, // 30: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	48, // 31: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	49, // 32: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
+	49, // 33: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
 	18, // 34: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
 	19, // 35: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
 	20, // 36: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
 	21, // 37: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	49, // 38: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	39, // 39: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	50, // 38: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	40, // 39: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
 	24, // 40: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
 	23, // 41: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
 	25, // 42: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
 	22, // 43: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
 	25, // 44: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
-	5,  // 45: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	26, // 46: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	28, // 47: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	7,  // 48: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
-	26, // 49: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
-	41, // 50: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
-	29, // 51: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	14, // 52: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	5,  // 53: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	17, // 54: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	49, // 55: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	49, // 56: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
-	50, // 57: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
-	32, // 58: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 59: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	47, // 60: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	51, // 61: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	35, // 62: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	28, // 45: holdfast.v1.JobWaitChanges.added:type_name -> holdfast.v1.JobWait
+	28, // 46: holdfast.v1.JobWaitChanges.rejected:type_name -> holdfast.v1.JobWait
+	5,  // 47: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	26, // 48: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	28, // 49: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 50: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	26, // 51: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
+	42, // 52: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
+	29, // 53: holdfast.v1.JobAdvance.wait_changes:type_name -> holdfast.v1.JobWaitChanges
+	30, // 54: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 55: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 56: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	17, // 57: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	50, // 58: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	50, // 59: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	51, // 60: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
+	33, // 61: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 62: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	48, // 63: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	52, // 64: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	36, // 65: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -4300,7 +4416,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Continued)(nil),
 	}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[24].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[29].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[30].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
@@ -4309,14 +4425,14 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobFinish_LargeNextInput)(nil),
 		(*JobFinish_Unstarted)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[32].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_worker_proto_rawDesc), len(file_holdfast_v1_jobs_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

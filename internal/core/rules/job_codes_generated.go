@@ -89,6 +89,8 @@ const (
 	// WarningWorkflowBlocked means that the code of a workflow has run for seconds without waiting for
 	// a call.
 	WarningWorkflowBlocked = "workflow_blocked"
+	// WarningWorkflowReplays means that one worker has replayed over 10,000 calls of a workflow.
+	WarningWorkflowReplays = "workflow_replays"
 	// WarningStaleKey means that the idempotency key of a step was read after the step had finished.
 	WarningStaleKey = "stale_key"
 	// WarningCleanupFailed means that the cleanup of a canceled job, or a cleanup block of a workflow,

@@ -59,6 +59,7 @@ __all__ = [
     "VALUE_CHANGED",
     "VALUE_LOST",
     "WORKFLOW_BLOCKED",
+    "WORKFLOW_REPLAYS",
     "WORKFLOW_TIMEOUT",
 ]
 
@@ -102,6 +103,7 @@ VALUE_CHANGED: Final = "value_changed"
 STEP_DROPPED: Final = "step_dropped"
 STEP_HUNG: Final = "step_hung"
 WORKFLOW_BLOCKED: Final = "workflow_blocked"
+WORKFLOW_REPLAYS: Final = "workflow_replays"
 STALE_KEY: Final = "stale_key"
 CLEANUP_FAILED: Final = "cleanup_failed"
 REPLAY_TIMEOUT: Final = "replay_timeout"

@@ -42,6 +42,7 @@ export const codes = {
   stepDropped: "step_dropped",
   stepHung: "step_hung",
   workflowBlocked: "workflow_blocked",
+  workflowReplays: "workflow_replays",
   staleKey: "stale_key",
   cleanupFailed: "cleanup_failed",
   replayTimeout: "replay_timeout",
