@@ -2955,9 +2955,7 @@ type JobWait struct {
 	Permit *JobPermit `protobuf:"bytes,7,opt,name=permit,proto3" json:"permit,omitempty"`
 	// With the rejection of an answer: the next round takes the schema and validation of this prompt, since
 	// the answer's type may have changed. It needs format 4.
-	Prompt *JobPrompt `protobuf:"bytes,8,opt,name=prompt,proto3" json:"prompt,omitempty"`
-	// Identifies a wait that JobWaitChanges adds.
-	Id            uint32 `protobuf:"varint,9,opt,name=id,proto3" json:"id,omitempty"`
+	Prompt        *JobPrompt `protobuf:"bytes,8,opt,name=prompt,proto3" json:"prompt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3048,11 +3046,75 @@ func (x *JobWait) GetPrompt() *JobPrompt {
 	return nil
 }
 
-func (x *JobWait) GetId() uint32 {
+// JobRetainedWait is a timer, signal wait or child that a workflow awaits.
+type JobRetainedWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // required
+	// Distinct among the retained waits.
+	Id uint32 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	// As in a JobWait.
+	Group         uint32 `protobuf:"varint,3,opt,name=group,proto3" json:"group,omitempty"`
+	Settle        bool   `protobuf:"varint,4,opt,name=settle,proto3" json:"settle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobRetainedWait) Reset() {
+	*x = JobRetainedWait{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobRetainedWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobRetainedWait) ProtoMessage() {}
+
+func (x *JobRetainedWait) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobRetainedWait.ProtoReflect.Descriptor instead.
+func (*JobRetainedWait) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *JobRetainedWait) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *JobRetainedWait) GetId() uint32 {
 	if x != nil {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *JobRetainedWait) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *JobRetainedWait) GetSettle() bool {
+	if x != nil {
+		return x.Settle
+	}
+	return false
 }
 
 // JobWaitChanges changes the timers, signal waits and children that the node retains for a workflow. It
@@ -3062,7 +3124,7 @@ type JobWaitChanges struct {
 	// The wait_token of the latest status, which is valid once. If it is empty, the node starts without waits.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// Oldest first.
-	Added []*JobWait `protobuf:"bytes,2,rep,name=added,proto3" json:"added,omitempty"`
+	Added []*JobRetainedWait `protobuf:"bytes,2,rep,name=added,proto3" json:"added,omitempty"`
 	// The IDs of the waits that have ended.
 	Removed []uint32 `protobuf:"varint,3,rep,packed,name=removed,proto3" json:"removed,omitempty"`
 	// The path, offer_id and rejection of each offer whose value does not decode.
@@ -3073,7 +3135,7 @@ type JobWaitChanges struct {
 
 func (x *JobWaitChanges) Reset() {
 	*x = JobWaitChanges{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3085,7 +3147,7 @@ func (x *JobWaitChanges) String() string {
 func (*JobWaitChanges) ProtoMessage() {}
 
 func (x *JobWaitChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3098,7 +3160,7 @@ func (x *JobWaitChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWaitChanges.ProtoReflect.Descriptor instead.
 func (*JobWaitChanges) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobWaitChanges) GetToken() string {
@@ -3108,7 +3170,7 @@ func (x *JobWaitChanges) GetToken() string {
 	return ""
 }
 
-func (x *JobWaitChanges) GetAdded() []*JobWait {
+func (x *JobWaitChanges) GetAdded() []*JobRetainedWait {
 	if x != nil {
 		return x.Added
 	}
@@ -3163,7 +3225,7 @@ type JobAdvance struct {
 
 func (x *JobAdvance) Reset() {
 	*x = JobAdvance{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3175,7 +3237,7 @@ func (x *JobAdvance) String() string {
 func (*JobAdvance) ProtoMessage() {}
 
 func (x *JobAdvance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3188,7 +3250,7 @@ func (x *JobAdvance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAdvance.ProtoReflect.Descriptor instead.
 func (*JobAdvance) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JobAdvance) GetLease() *JobLease {
@@ -3285,7 +3347,7 @@ type AdvanceJobsRequest struct {
 
 func (x *AdvanceJobsRequest) Reset() {
 	*x = AdvanceJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3359,7 @@ func (x *AdvanceJobsRequest) String() string {
 func (*AdvanceJobsRequest) ProtoMessage() {}
 
 func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3372,7 @@ func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AdvanceJobsRequest) GetAttempts() []*JobAdvance {
@@ -3330,7 +3392,7 @@ type AdvanceJobsResponse struct {
 
 func (x *AdvanceJobsResponse) Reset() {
 	*x = AdvanceJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3404,7 @@ func (x *AdvanceJobsResponse) String() string {
 func (*AdvanceJobsResponse) ProtoMessage() {}
 
 func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3417,7 @@ func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdvanceJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3394,7 +3456,7 @@ type JobFinish struct {
 
 func (x *JobFinish) Reset() {
 	*x = JobFinish{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3406,7 +3468,7 @@ func (x *JobFinish) String() string {
 func (*JobFinish) ProtoMessage() {}
 
 func (x *JobFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3419,7 +3481,7 @@ func (x *JobFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFinish.ProtoReflect.Descriptor instead.
 func (*JobFinish) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobFinish) GetLease() *JobLease {
@@ -3592,7 +3654,7 @@ type FinishJobsRequest struct {
 
 func (x *FinishJobsRequest) Reset() {
 	*x = FinishJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3604,7 +3666,7 @@ func (x *FinishJobsRequest) String() string {
 func (*FinishJobsRequest) ProtoMessage() {}
 
 func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3617,7 +3679,7 @@ func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsRequest.ProtoReflect.Descriptor instead.
 func (*FinishJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FinishJobsRequest) GetAttempts() []*JobFinish {
@@ -3637,7 +3699,7 @@ type FinishJobsResponse struct {
 
 func (x *FinishJobsResponse) Reset() {
 	*x = FinishJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3711,7 @@ func (x *FinishJobsResponse) String() string {
 func (*FinishJobsResponse) ProtoMessage() {}
 
 func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3724,7 @@ func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsResponse.ProtoReflect.Descriptor instead.
 func (*FinishJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FinishJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3690,7 +3752,7 @@ type JobSchedule struct {
 
 func (x *JobSchedule) Reset() {
 	*x = JobSchedule{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3764,7 @@ func (x *JobSchedule) String() string {
 func (*JobSchedule) ProtoMessage() {}
 
 func (x *JobSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3777,7 @@ func (x *JobSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSchedule.ProtoReflect.Descriptor instead.
 func (*JobSchedule) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JobSchedule) GetName() string {
@@ -3764,7 +3826,7 @@ type ScheduleJobsRequest struct {
 
 func (x *ScheduleJobsRequest) Reset() {
 	*x = ScheduleJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3838,7 @@ func (x *ScheduleJobsRequest) String() string {
 func (*ScheduleJobsRequest) ProtoMessage() {}
 
 func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3851,7 @@ func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ScheduleJobsRequest) GetWorkerId() string {
@@ -3817,7 +3879,7 @@ type ScheduleJobsResponse struct {
 
 func (x *ScheduleJobsResponse) Reset() {
 	*x = ScheduleJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +3891,7 @@ func (x *ScheduleJobsResponse) String() string {
 func (*ScheduleJobsResponse) ProtoMessage() {}
 
 func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +3904,7 @@ func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ScheduleJobsResponse) GetWarnings() []string {
@@ -4135,7 +4197,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12!\n" +
 	"\tvalueless\x18\x05 \x01(\bH\x00R\tvalueless\x88\x01\x01B\f\n" +
 	"\n" +
-	"_valueless\"\x8e\x02\n" +
+	"_valueless\"\xfe\x01\n" +
 	"\aJobWait\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x19\n" +
@@ -4144,11 +4206,15 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05group\x18\x05 \x01(\rR\x05group\x12\x16\n" +
 	"\x06settle\x18\x06 \x01(\bR\x06settle\x12.\n" +
 	"\x06permit\x18\a \x01(\v2\x16.holdfast.v1.JobPermitR\x06permit\x12.\n" +
-	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\x12\x0e\n" +
-	"\x02id\x18\t \x01(\rR\x02id\"\x9e\x01\n" +
+	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\"c\n" +
+	"\x0fJobRetainedWait\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\rR\x05group\x12\x16\n" +
+	"\x06settle\x18\x04 \x01(\bR\x06settle\"\xa6\x01\n" +
 	"\x0eJobWaitChanges\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\x12*\n" +
-	"\x05added\x18\x02 \x03(\v2\x14.holdfast.v1.JobWaitR\x05added\x12\x18\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x122\n" +
+	"\x05added\x18\x02 \x03(\v2\x1c.holdfast.v1.JobRetainedWaitR\x05added\x12\x18\n" +
 	"\aremoved\x18\x03 \x03(\rR\aremoved\x120\n" +
 	"\brejected\x18\x04 \x03(\v2\x14.holdfast.v1.JobWaitR\brejected\"\x86\x04\n" +
 	"\n" +
@@ -4248,7 +4314,7 @@ func file_holdfast_v1_jobs_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(JobCallType)(0),              // 0: holdfast.v1.JobCallType
 	(JobTraceEventType)(0),        // 1: holdfast.v1.JobTraceEventType
@@ -4279,98 +4345,99 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*JobRecord)(nil),             // 26: holdfast.v1.JobRecord
 	(*JobOffer)(nil),              // 27: holdfast.v1.JobOffer
 	(*JobWait)(nil),               // 28: holdfast.v1.JobWait
-	(*JobWaitChanges)(nil),        // 29: holdfast.v1.JobWaitChanges
-	(*JobAdvance)(nil),            // 30: holdfast.v1.JobAdvance
-	(*AdvanceJobsRequest)(nil),    // 31: holdfast.v1.AdvanceJobsRequest
-	(*AdvanceJobsResponse)(nil),   // 32: holdfast.v1.AdvanceJobsResponse
-	(*JobFinish)(nil),             // 33: holdfast.v1.JobFinish
-	(*FinishJobsRequest)(nil),     // 34: holdfast.v1.FinishJobsRequest
-	(*FinishJobsResponse)(nil),    // 35: holdfast.v1.FinishJobsResponse
-	(*JobSchedule)(nil),           // 36: holdfast.v1.JobSchedule
-	(*ScheduleJobsRequest)(nil),   // 37: holdfast.v1.ScheduleJobsRequest
-	(*ScheduleJobsResponse)(nil),  // 38: holdfast.v1.ScheduleJobsResponse
-	(*JobWorkflowHandler)(nil),    // 39: holdfast.v1.JobWorkflowHandler
-	(*JobError)(nil),              // 40: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 41: holdfast.v1.StoredValue
-	(*JobTurns)(nil),              // 42: holdfast.v1.JobTurns
-	(*Label)(nil),                 // 43: holdfast.v1.Label
-	(*JobWorkflowAttempt)(nil),    // 44: holdfast.v1.JobWorkflowAttempt
-	(*FailureLink)(nil),           // 45: holdfast.v1.FailureLink
-	(*ErrorDetail)(nil),           // 46: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 47: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 48: holdfast.v1.JobSpec
-	(*Amount)(nil),                // 49: holdfast.v1.Amount
-	(*LargeValue)(nil),            // 50: holdfast.v1.LargeValue
-	(*JobWorkflowEnd)(nil),        // 51: holdfast.v1.JobWorkflowEnd
-	(ScheduleOverlap)(0),          // 52: holdfast.v1.ScheduleOverlap
+	(*JobRetainedWait)(nil),       // 29: holdfast.v1.JobRetainedWait
+	(*JobWaitChanges)(nil),        // 30: holdfast.v1.JobWaitChanges
+	(*JobAdvance)(nil),            // 31: holdfast.v1.JobAdvance
+	(*AdvanceJobsRequest)(nil),    // 32: holdfast.v1.AdvanceJobsRequest
+	(*AdvanceJobsResponse)(nil),   // 33: holdfast.v1.AdvanceJobsResponse
+	(*JobFinish)(nil),             // 34: holdfast.v1.JobFinish
+	(*FinishJobsRequest)(nil),     // 35: holdfast.v1.FinishJobsRequest
+	(*FinishJobsResponse)(nil),    // 36: holdfast.v1.FinishJobsResponse
+	(*JobSchedule)(nil),           // 37: holdfast.v1.JobSchedule
+	(*ScheduleJobsRequest)(nil),   // 38: holdfast.v1.ScheduleJobsRequest
+	(*ScheduleJobsResponse)(nil),  // 39: holdfast.v1.ScheduleJobsResponse
+	(*JobWorkflowHandler)(nil),    // 40: holdfast.v1.JobWorkflowHandler
+	(*JobError)(nil),              // 41: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 42: holdfast.v1.StoredValue
+	(*JobTurns)(nil),              // 43: holdfast.v1.JobTurns
+	(*Label)(nil),                 // 44: holdfast.v1.Label
+	(*JobWorkflowAttempt)(nil),    // 45: holdfast.v1.JobWorkflowAttempt
+	(*FailureLink)(nil),           // 46: holdfast.v1.FailureLink
+	(*ErrorDetail)(nil),           // 47: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 48: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 49: holdfast.v1.JobSpec
+	(*Amount)(nil),                // 50: holdfast.v1.Amount
+	(*LargeValue)(nil),            // 51: holdfast.v1.LargeValue
+	(*JobWorkflowEnd)(nil),        // 52: holdfast.v1.JobWorkflowEnd
+	(ScheduleOverlap)(0),          // 53: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
-	39, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
+	40, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
 	0,  // 2: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	40, // 3: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	41, // 4: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
-	42, // 5: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
+	41, // 3: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	42, // 4: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	43, // 5: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
 	1,  // 6: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
 	5,  // 7: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	43, // 8: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	44, // 8: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
 	6,  // 9: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	41, // 10: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	42, // 10: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
 	7,  // 11: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
 	8,  // 12: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
-	44, // 13: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
-	45, // 14: holdfast.v1.JobAttempt.failure_of:type_name -> holdfast.v1.FailureLink
+	45, // 13: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
+	46, // 14: holdfast.v1.JobAttempt.failure_of:type_name -> holdfast.v1.FailureLink
 	3,  // 15: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	9,  // 16: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
 	6,  // 17: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
 	7,  // 18: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
-	46, // 19: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	47, // 19: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
 	2,  // 20: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	40, // 21: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	41, // 21: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
 	6,  // 22: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
 	6,  // 23: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
 	27, // 24: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
-	42, // 25: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
+	43, // 25: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
 	3,  // 26: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	5,  // 27: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
 	14, // 28: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
 	17, // 29: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	47, // 30: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	48, // 31: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	49, // 32: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
-	49, // 33: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
+	48, // 30: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	49, // 31: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	50, // 32: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
+	50, // 33: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
 	18, // 34: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
 	19, // 35: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
 	20, // 36: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
 	21, // 37: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	50, // 38: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	40, // 39: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	51, // 38: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	41, // 39: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
 	24, // 40: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
 	23, // 41: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
 	25, // 42: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
 	22, // 43: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
 	25, // 44: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
-	28, // 45: holdfast.v1.JobWaitChanges.added:type_name -> holdfast.v1.JobWait
+	29, // 45: holdfast.v1.JobWaitChanges.added:type_name -> holdfast.v1.JobRetainedWait
 	28, // 46: holdfast.v1.JobWaitChanges.rejected:type_name -> holdfast.v1.JobWait
 	5,  // 47: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
 	26, // 48: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
 	28, // 49: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
 	7,  // 50: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
 	26, // 51: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
-	42, // 52: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
-	29, // 53: holdfast.v1.JobAdvance.wait_changes:type_name -> holdfast.v1.JobWaitChanges
-	30, // 54: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	43, // 52: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
+	30, // 53: holdfast.v1.JobAdvance.wait_changes:type_name -> holdfast.v1.JobWaitChanges
+	31, // 54: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
 	14, // 55: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
 	5,  // 56: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
 	17, // 57: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	50, // 58: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	50, // 59: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
-	51, // 60: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
-	33, // 61: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	51, // 58: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	51, // 59: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	52, // 60: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
+	34, // 61: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
 	14, // 62: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	48, // 63: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	52, // 64: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	36, // 65: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	49, // 63: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	53, // 64: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	37, // 65: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
 	66, // [66:66] is the sub-list for method output_type
 	66, // [66:66] is the sub-list for method input_type
 	66, // [66:66] is the sub-list for extension type_name
@@ -4416,7 +4483,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Continued)(nil),
 	}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[24].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[30].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[31].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
@@ -4425,14 +4492,14 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobFinish_LargeNextInput)(nil),
 		(*JobFinish_Unstarted)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[33].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_worker_proto_rawDesc), len(file_holdfast_v1_jobs_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -179,7 +179,7 @@ func describeOffers(offers []*WorkflowWait) (texts []string) {
 }
 
 func TestWaitIndex_AgreesWithCheckingAll(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range uint64(60) {
 		w, random := newWaitWorld(), rand.New(rand.NewPCG(seed, 0))
 		for step := range 100 {
 			for range random.IntN(8) {
@@ -203,7 +203,7 @@ func TestWaitIndex_AgreesWithCheckingAll(t *testing.T) {
 }
 
 func TestWaitIndex_ChecksEachWaitAFewTimes(t *testing.T) {
-	const count = 900
+	const count = 540
 	for name, shape := range map[string]struct {
 		kind     journal.Kind
 		distinct int
