@@ -55,6 +55,17 @@ func TestDecisiveCopies_HasTheRivalAndTheHighestNumber(t *testing.T) {
 	r.m.Read(func(v View) { want(t, "children after a spawn", v.CopiesHaveChildren("root"), true) })
 }
 
+func TestMayHaveSpawned_SkipsOnlyCopies(t *testing.T) {
+	for _, id := range []string{"a", "root-retry-child", "z"} {
+		r := newTreeRig(t)
+		r.must(copyOfRoot(1))
+		v := View{state: r.m.state}
+		want(t, "rows read", r.rowsRead(func() { want(t, "with a copy", v.MayHaveSpawned("root"), false) }), 0)
+		r.must(child(id, "root"))
+		want(t, "with the child "+id, v.MayHaveSpawned("root"), true)
+	}
+}
+
 func TestListProcesses_ReadsOnlyTheChildrenThatFinishedSince(t *testing.T) {
 	r := newTreeRig(t)
 	ids := r.spawn(100)

@@ -59,6 +59,9 @@ func (p *process) copyKeys(skipped int) (keys []copyKey) {
 	if !strings.Contains(p.id, rules.RetryMark) || !p.retryCopy() { // the first test spares most jobs an allocation
 		return keys
 	}
+	if p.parent != nil { // a child with the ID of a copy needs the same care
+		keys = append(keys, copyKey{childrenOfCopies, p.id, 0, p.id})
+	}
 	addIf(true, allCopies, 0)
 	addIf(!p.unsuccessful(), rivalCopies, 0)
 	addIf(p.failureOf() != nil || p.hasOpenHandler(), blockingCopies, 0)
@@ -117,6 +120,24 @@ func (v View) CopiesHaveChildren(originalID string) (found bool) {
 		found = key.list == childrenOfCopies && strings.HasPrefix(key.causeID, prefix)
 		return false
 	})
+	return found
+}
+
+// MayHaveSpawned is false if no process that a job has caused is its child. It visits none of its copies.
+func (v View) MayHaveSpawned(id string) bool {
+	prefix, examined := id+rules.RetryMark, 0
+	found := v.CopiesHaveChildren(id)
+	for _, first := range []string{"", prefix + "\xff"} { // no ID has that byte
+		v.state.trees.caused.Ascend(causeKey{id, first}, func(key causeKey) bool {
+			if found || key.causeID != id || strings.HasPrefix(key.id, prefix) {
+				return false
+			}
+			p, _ := v.state.processes.Get(key.id)
+			examined++
+			found = p.parent != nil || examined == registry.MaxPageExamined
+			return true
+		})
+	}
 	return found
 }
 

@@ -113,6 +113,12 @@ var _ jobs.CopyIndex = (*notedRetry)(nil)
 
 // ListProcesses includes the kinds that the caller may not use, because a copy repeats their work too.
 func (n *notedRetry) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+	if filter.IDPrefix == "" { // the retry is looking for children, and would read all copies too
+		var spawned bool
+		if err := n.Read(ctx, func(v fsm.View) { spawned = v.MayHaveSpawned(filter.CausedBy) }); err != nil || !spawned {
+			return registry.Page[registry.ProcessRecord]{}, err
+		}
+	}
 	options := registry.OptionsFrom(ctx)
 	options.Caller = nil
 	return n.Node.ListProcesses(registry.WithOptions(ctx, options), filter, page)

@@ -50,7 +50,7 @@ func TestRetryJob_FindsWhatMattersAmongManyCopies(t *testing.T) {
 		}
 	}
 	a.call("RetryJob", `{"job_id": "j", "request_id": "r5"}`).has(`{"job": {"id": "j-retry-5"}}`)
-	a.call("RetryJob", `{"job_id": "j-retry-7"}`).has(`{"fields": {"field": "include_once", "process_id": "j-retry-3"}}`)
+	a.call("RetryJob", `{"job_id": "j-retry-7"}`).has(`{"field": "include_once", "process_id": "j-retry-3"}`)
 }
 
 func TestRetryJob_ChecksTheChildrenOfEveryCopy(t *testing.T) {
@@ -66,5 +66,5 @@ func TestRetryJob_ChecksTheChildrenOfEveryCopy(t *testing.T) {
 	first.finish(`"failure": {"final": true}`)
 	a.call("RetryJob", `{"job_id": "j", "include_once": true}`).has(`{"job": {"id": "j-retry-2"}}`)
 	a.call("CancelJob", `{"job_id": "j-retry-2"}`)
-	a.call("RetryJob", `{"job_id": "j"}`).has(`{"fields": {"field": "include_once"}}`)
+	a.call("RetryJob", `{"job_id": "j"}`).has(`{"field": "include_once"}`)
 }
