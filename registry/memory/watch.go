@@ -18,14 +18,17 @@ func (r *Registry) AwaitEvent(ctx context.Context, processID, eventType string, 
 	changed := make(chan struct{}, 1)
 	defer r.log.watches.add(processID, changed)()
 	for {
-		from := after
-		for event, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-			return r.EventsAfter(ctx, processID, from, page)
-		}) {
-			if err != nil || event.EventType == eventType {
-				return event, err
+		// Each attempt awaits a cancel request, which must not cost a read of a long journal.
+		if count, err := r.CountEventsThrough(ctx, processID, eventType, registry.MaxEventSequence); count > 0 || err != nil {
+			from := after
+			for event, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+				return r.EventsAfter(ctx, processID, from, page)
+			}) {
+				if err != nil || event.EventType == eventType {
+					return event, err
+				}
+				after = event.Sequence
 			}
-			after = event.Sequence
 		}
 		select {
 		case <-changed:
