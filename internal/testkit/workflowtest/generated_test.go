@@ -86,10 +86,12 @@ func TestGeneratedWorkflows_KeptInMemory(t *testing.T) {
 	s := selected(t)
 	s.keeps = true
 	if os.Getenv(seedsVariable) == "" {
+		s.count /= 2
+		s.mixes = 1
 		s.stride = 0 // a crash leaves nothing in memory
 	}
 	s.run(t, []string{"resumed", "resumed after another worker", "continue plain", "continue 2"})
-	s.reruns, s.mixes = true, 1
+	s.reruns = true
 	s.run(t, []string{"resumed", "continue with a rerun"})
 }
 

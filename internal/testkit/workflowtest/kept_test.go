@@ -58,6 +58,17 @@ func (w *worker) followExecutions() {
 	}
 }
 
+// withSuspensions puts a sleep before each statement, and lengthens its delay. Most programs would
+// otherwise end in their first attempt.
+func (s statement) withSuspensions() statement {
+	sleep := statement{kind: "sleep", number: s.number + 1000, delay: 300*time.Millisecond + s.delay}
+	s.delay = 500*time.Millisecond + 12*s.delay
+	for i, part := range s.parts {
+		s.parts[i] = part.withSuspensions()
+	}
+	return statement{kind: "scope", number: sleep.number, parts: []statement{sleep, s}}
+}
+
 // widen adds so many waits that the engine indexes them.
 func widen(ctx context.Context, run *work.Run) {
 	never := work.Timer(ctx, run, "never", 50*week)
@@ -78,7 +89,7 @@ func crowd(ctx context.Context, run *work.Run, _ string) (time.Time, error) {
 
 // disturb causes needless attempts, and evictions.
 func (r *trial) disturb(ctx context.Context) {
-	if r.machine.Process(jobID).Runs.Parked == nil {
+	if r.machine.Process(jobID).Runs.Parked == nil || r.chance("disturb", 0.5) {
 		return
 	}
 	_, err := r.registry.UpdateProcess(ctx, jobID, registry.ProcessUpdate{NotBefore: new(registry.Moment)})

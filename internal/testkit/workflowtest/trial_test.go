@@ -66,6 +66,9 @@ func (s selection) play(t *testing.T, seed uint64, faults plan, seen counts) (po
 		r.reruns = true
 		r.program.Shares = false // a shared counter would give the kept results to other calls
 	}
+	if s.keeps {
+		r.program.body = r.program.body.withSuspensions()
+	}
 	seen["trials"]++
 	defer func() {
 		deadlock := recover()

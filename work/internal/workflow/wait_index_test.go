@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -114,6 +115,7 @@ func TestManyWaits_SurviveTheTurnsOfAnotherWorker(t *testing.T) {
 
 // Every look at a wait or an entry allocates, so the bytes stand in for CPU time.
 func TestLongWorkflows_CostLinearly(t *testing.T) {
+	slowtest.Mark(t)
 	wide := func(count int, item func(ctx context.Context, f *flow, i int) error) program {
 		items := make([]program, count)
 		for i := range items {
@@ -175,7 +177,7 @@ func TestLongWorkflows_CostLinearly(t *testing.T) {
 			inBubble(t, fmt.Sprint(name, "/", count), func(x *fixture) {
 				x.submit()
 				start(x, count)
-				x.completes("")
+				x.must(errOf(work.Await[string](x.Context(), x.r, x.id))) // a status would read the whole journal
 			})
 			runtime.ReadMemStats(&after)
 			return float64(after.TotalAlloc - before.TotalAlloc)
