@@ -52,7 +52,7 @@ func (s *growthSystem) finishChildren(ctx context.Context, batch growthBatch) er
 	for left := batch.count; left > 0; {
 		children, err := s.client.ClaimNext(ctx, registry.ClaimNextRequest{
 			Owner: registry.LeaseOwnerIdentity{OwnerID: "bench", IncarnationID: "1"},
-			Kinds: []string{"child"}, Limit: min(left, registry.MaxClaims), TTLMs: registry.MaxLeaseTTLMs,
+			Kinds: []string{"child"}, Limit: min(left, registry.MaxClaims), TTLMs: registry.MaxLeaseTTLMs, DerivesKeys: true,
 		})
 		if err != nil {
 			return err
