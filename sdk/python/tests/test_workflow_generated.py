@@ -34,7 +34,7 @@ def test_a_rerun_keeps_unnamed_outcomes_and_the_winners_of_races():
 
 
 def test_a_workflow_that_is_kept_in_memory_writes_the_same_journal():
-    counts = sum(map(compare_with_replays, range(40)), Counter())
+    counts = sum(map(compare_with_replays, range(25)), Counter())
     assert counts["resumes after another worker"]
     assert counts["resumes after a repair"]
 

@@ -231,7 +231,7 @@ def test_it_is_not_kept_while_a_function_hangs(trial, monkeypatch):
     assert trial.closes["a"] == 2
 
 
-def test_a_result_that_another_worker_has_left_pending_is_delivered(trial):
+def test_a_result_that_another_worker_has_left_pending_precedes_a_cancellation(trial, app, effects):
     runs = []
 
     def slow(run):
@@ -239,16 +239,21 @@ def test_a_result_that_another_worker_has_left_pending_is_delivered(trial):
         if len(runs) == 1:
             raise RuntimeError("down")
         eventually(lambda: run._host.halted)
+        trial.client.cancel(trial.job)
+
+    async def retry(run):
+        await run.step("slow", slow, run, backoff=Backoff(3600))
+        effects.append(trial.starts["a"])
         return "slow"
 
-    trial.actions["slow"] = lambda run: run.step("slow", slow, run, backoff=Backoff(3600))
+    trial.actions["slow"] = retry
     trial.begin()
     trial.send("slow")
     with trial.elsewhere():
         trial.command("release")
         eventually(lambda: len(runs) == 2)
-    assert trial.end() == "1 2 slow"
-    assert (len(runs), trial.starts["a"]) == (2, 2)
+    assert failure(app, trial.job).code == "cancelled"
+    assert (len(runs), effects[:1]) == (2, [2])
 
 
 @pytest.mark.parametrize("lenient", [False, True])
