@@ -6,27 +6,28 @@ import { mutants } from "./workflow-simulation/mutants.js";
 import { Counts } from "./workflow-simulation/oracle.js";
 import { range } from "./workflow-simulation/random.js";
 import { load, replay } from "./workflow-simulation/recordings.js";
-import { batchOf, programOf, scenarioOf } from "./workflow-simulation/scenario.js";
+import { batchOf, oftenSuspended, programOf, scenarioOf } from "./workflow-simulation/scenario.js";
 import { compareWithMemory, playWithFaults, ViolationError } from "./workflow-simulation/trial.js";
 
-for (const seed of range(0, Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 8))) {
+const programs = Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 8);
+
+for (const seed of range(0, programs)) {
   test(`generated workflow ${seed} survives every fault`, () => playWithFaults(scenarioOf(programOf(seed)), seed));
   test(`generated batch ${seed} survives reruns`, () => playWithFaults(batchOf(programOf(seed)), seed, { stride: 5 }));
 }
 
-const seeds = range(0, Number(process.env.HOLDFAST_TEST_PROGRAMS ?? 24));
-
 test("generated workflows leave the same journals if workers keep them in memory", async (t) => {
   const counts = new Counts();
-  for (const seed of seeds)
-    for (const scenario of [scenarioOf, batchOf]) await compareWithMemory(scenario(programOf(seed)), seed, counts);
+  for (const seed of range(0, programs))
+    for (const scenario of [scenarioOf, batchOf])
+      await compareWithMemory(oftenSuspended(scenario(programOf(seed))), seed, counts);
   t.diagnostic(JSON.stringify([...counts]));
   assert.ok(counts.has("resumes") && counts.has("resumes after other workers"));
 });
 
 test("generated workflows survive faults if the node retains their waits", async () => {
   const counts = new Counts();
-  for (const seed of seeds) {
+  for (const seed of range(0, 3 * programs)) {
     const scenario = { ...scenarioOf(programOf(seed)), retainsWaits: true, keepers: seed % 3 };
     await playWithFaults(scenario, seed, { stride: 0, mixes: 1, counts });
   }

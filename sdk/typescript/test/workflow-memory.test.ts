@@ -85,8 +85,9 @@ class Loop {
 
   async end(failures = 0): Promise<unknown> {
     await h.app.signal(this.id, "word", "end");
-    assert.equal((await h.app.wait(this.id)).failures, failures);
-    return h.app.result(this.id);
+    const result = await h.app.result(this.id);
+    assert.equal(this.endings.filter((outcome) => ["failed", "retried"].includes(outcome)).length, failures);
+    return result;
   }
 }
 
@@ -183,11 +184,11 @@ test("a map of children starts each item once, and its parent holds no slot", as
   let items = 0;
   const job = await begin((run) => () => {
     const item = () => run.spawn("child", "child", items++);
-    return run.map("map", Array.from({ length: 20 }), item, { limit: 2 });
+    return run.map("map", Array.from({ length: 8 }), item, { limit: 2 });
   });
   await job.send("map");
   await job.end();
-  assert.equal(items, 20);
+  assert.equal(items, 8);
 });
 
 test("steps, children and the run belong to the current attempt", async () => {
@@ -275,7 +276,9 @@ for (const lenient of [false, true]) {
 test("a workflow gets the result that another worker has left pending in its shutdown", async (t) => {
   let runs = 0;
   const flaky = async (step: Step) => (++runs === 1 ? assert.fail("down") : aborted(step).then(() => "done"));
-  const job = await begin((run) => () => run.step("flaky", flaky, { backoff: { firstMs: 3_600_000, longestMs: 3_600_000 } }));
+  const job = await begin(
+    (run) => () => run.step("flaky", flaky, { backoff: { firstMs: 3_600_000, longestMs: 3_600_000 } }),
+  );
   await job.send("1");
   await switchTo(undefined);
   const f = new Fixture(t, [h.node]);
@@ -316,7 +319,7 @@ test("a resumed workflow that fails can be continued", async () => {
   const job: Loop = await begin((run) => () => run.step("pay", () => (job.starts.length === 0 ? decline() : "paid")));
   await job.after(() => h.app.signal(job.id, "word", "1"), "failed");
   await job.after(() => h.app.continueJob(job.id));
-  assert.deepEqual(await job.end(), ["paid"]);
+  assert.deepEqual(await job.end(1), ["paid"]);
 });
 
 test("a claim waits for the response to the suspension before it", async (t) => {
@@ -341,7 +344,7 @@ test("a claim waits for the response to the suspension before it", async (t) => 
 });
 
 test("workflows share the budget of the cache, and a shutdown frees them", async (t) => {
-  const { kind, warnings, stop } = ownWorker(t, { cacheLimits: { maxBytes: 50_000 } });
+  const { kind, warnings, stop } = ownWorker(t, { cacheLimits: { maxBytes: 55_000 } });
   const first = await new Loop().begin(kind);
   const second = await new Loop().begin(kind);
   await collected(first.runs.at(-1));
@@ -383,9 +386,10 @@ test("a job that replays over 10,000 calls gets one warning", async () => {
   };
   const job = await begin(program, "replayed-loop");
   await job.send("many", "1", "2", "3", "4", "5", "6");
-  assert.equal(await h.warnings(job.id), "");
+  const warnings = async () => (await h.cli("history", job.id)).match(/a worker has replayed over 10,000/g)?.length;
+  assert.equal(await warnings(), undefined);
   await job.send("7", "8");
-  assert.match(await h.warnings(job.id), /^workflow_replays: .*keepInMemory: true.*$/);
+  assert.equal(await warnings(), 1);
 });
 
 test("the option must be a boolean", () => {

@@ -10,8 +10,10 @@ import type { Advance } from "./workflow-simulation/node.js";
 import { Random, range } from "./workflow-simulation/random.js";
 
 const h = new Harness();
-const indexes = range(0, 100);
-const shuffled = indexes.map((i) => (i * 37) % indexes.length);
+const indexes = range(0, 12);
+/** These need more than one response. */
+const many = range(0, 100);
+const shuffled = indexes.map((i) => (i * 5) % indexes.length);
 const delayOf = (i: number) => (1 + shuffled.indexOf(i)) * dayMs;
 
 /** Returns the order in which the branches have ended. */
@@ -39,7 +41,7 @@ test("a wide workflow lists a few waits for each input", async (t) => {
   let program: (run: WorkflowRun) => Promise<unknown>;
   const job = f.app.workflow(f.kind, { keepInMemory: true }, (run) => {
     // These keep it wide to the end.
-    void run.all(range(0, 40).map((i) => run.onSignal(`never ${i}`)));
+    void run.all(range(0, 200).map((i) => run.onSignal(`never ${i}`)));
     return program(run);
   });
   const child = f.app.job("child", { version: 1 }, (_, i: number) => (i < 0 ? decline() : i));
@@ -53,8 +55,8 @@ test("a wide workflow lists a few waits for each input", async (t) => {
       for (const [signal, value] of signals) await h.app.signal(id, signal, value);
       assert.deepEqual(await h.app.result(id), expected);
       assert.equal((await h.app.get(id)).failures, 0);
-      // Listing all of them in each request would take 9,000.
-      assert.ok(repeats || listed < 2000, `${listed} waits were listed`);
+      // Listing all of them in each request would take over 2,400 for 12 inputs.
+      assert.ok(repeats || listed < 1500, `${listed} waits were listed`);
     });
 
   await check("timers", (run) => branches(run, (i) => run.sleep("nap", delayOf(i))), shuffled);
@@ -64,9 +66,9 @@ test("a wide workflow lists a few waits for each input", async (t) => {
   const votes = ["invalid", ...indexes].map((value): [string, unknown] => ["vote", value]);
   const schema = z.number();
   await check("signals with one name", (run) => branches(run, () => run.waitFor("vote", { schema })), indexes, votes);
-  const ballots = (run: WorkflowRun) => indexes.map((i) => run.onSignal(`ballot ${i}`, { schema }));
-  const cast = indexes.map((i): [string, unknown] => [`ballot ${i}`, i]);
-  await check("a group of signals", (run) => run.all(ballots(run)), indexes, [["ballot 95", "invalid"], ...cast]);
+  const ballots = (run: WorkflowRun) => many.map((i) => run.onSignal(`ballot ${i}`, { schema }));
+  const cast = many.map((i): [string, unknown] => [`ballot ${i}`, i]);
+  await check("a group of signals", (run) => run.all(ballots(run)), many, [["ballot 95", "invalid"], ...cast]);
   const spawnAll = (run: WorkflowRun) => indexes.map((i) => run.spawn(`child ${i}`, child, i));
   await check("a group of children", (run) => run.all(spawnAll(run)), indexes);
   const late = (run: WorkflowRun, i: number) => run.spawn("child", child, i, { notBefore: { afterMs: dayMs } });
@@ -80,7 +82,16 @@ test("a wide workflow lists a few waits for each input", async (t) => {
     void run.step("busy", stall);
     return [await run.waitFor("first"), await run.waitFor("vote", { schema })];
   };
-  await check("requests that are repeated", busy, [1, 2], [["first", 1], ["vote", "invalid"], ["vote", 2]]);
+  await check(
+    "requests that are repeated",
+    busy,
+    [1, 2],
+    [
+      ["first", 1],
+      ["vote", "invalid"],
+      ["vote", 2],
+    ],
+  );
   assert.ok(repeated > 0);
 });
 

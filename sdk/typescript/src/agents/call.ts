@@ -89,7 +89,8 @@ export class AgentCall {
 
   /** It changes when a workflow resumes from memory. */
   get attempt(): Attempt | Host {
-    return this.#plain ?? (this.run as Runner).internals.host;
+    const { run } = this;
+    return run instanceof Runner ? run.internals.host : (run as Run<never> & Pick<PlainRun, "internals">).internals;
   }
 
   /** Is aborted by `stop`. */

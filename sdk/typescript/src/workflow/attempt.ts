@@ -175,7 +175,8 @@ export class Attempt {
       const wait_changes = agenda.retained && this.#takeChanges(agenda.retained);
       const status = await this.#writes.write([], [], { ...question, waits, wait_changes });
       this.#questions++;
-      if (this.#host.keeps || this.#questions >= fewQuestions) this.#workflow.waitToken = status.wait_token ?? this.#workflow.waitToken;
+      if (this.#host.keeps || this.#questions >= fewQuestions)
+        this.#workflow.waitToken = status.wait_token ?? this.#workflow.waitToken;
       this.#askAt = this.#host.now() + (status.recheck_ms || 1000);
       await this.#apply(status, agenda);
     } else if (this.#writes.due) {

@@ -18,7 +18,7 @@ export const runtimeVersion = `${runtime} ${parseInt(bun ?? deno ?? node)}`;
 
 /** Estimates of what a workflow retains, apart from its values. */
 const workflowBytes = 16 << 10;
-const callBytes = 1024;
+const callBytes = 1536;
 const writeBytes = 256;
 /** Leaves room for the advice in a message. */
 const maxThrownLength = 800;

@@ -6,7 +6,7 @@
 import { Counts } from "./oracle.js";
 import { describeProgram } from "./programs.js";
 import { range } from "./random.js";
-import { batchOf, programOf, scenarioOf } from "./scenario.js";
+import { batchOf, oftenSuspended, programOf, scenarioOf } from "./scenario.js";
 import { compareWithMemory, playWithFaults, ViolationError } from "./trial.js";
 
 const [from = NaN, to = NaN, stride, mixes] = process.argv.slice(2).map(Number);
@@ -19,8 +19,8 @@ for (const seed of range(from, to)) {
     await playWithFaults(scenarioOf(program), seed, { stride, mixes, counts });
     await playWithFaults(batchOf(program), seed, { stride, mixes, counts });
     await playWithFaults({ ...scenarioOf(program), retainsWaits: true, keepers: 2 }, seed, { stride, mixes, counts });
-    await compareWithMemory(scenarioOf(program), seed, counts);
-    await compareWithMemory(batchOf(program), seed, counts);
+    await compareWithMemory(oftenSuspended(scenarioOf(program)), seed, counts);
+    await compareWithMemory(oftenSuspended(batchOf(program)), seed, counts);
   } catch (error) {
     if (!(error instanceof ViolationError)) throw error;
     counts.add("violations");

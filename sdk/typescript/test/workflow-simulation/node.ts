@@ -7,7 +7,6 @@ import { Continuation, Entry, isFromCall, Journal, type Start } from "./journal.
 import type { Random } from "./random.js";
 import { offerOf, readyFirst } from "./waits.js";
 
-const shortWaitMs = 200;
 const pollMs = 200;
 const maxRecheckMs = 10_000;
 const defaultAttempts = 3;
@@ -67,6 +66,8 @@ export class SimulatedNode {
   cancelReason: string | undefined;
   permits: Permits = new Map();
   verdict: wire.WorkflowEnd = { discard: [] };
+  /** A shorter wait does not suspend the job. */
+  shortWaitMs = 200;
   onClaimable: (() => void) | undefined;
   readonly #clock: Clock;
   readonly #random: Random;
@@ -313,7 +314,7 @@ export class SimulatedNode {
     const wakeMs = Math.min(first.readyMs, ...times);
     const longestMs = takable.length > 0 || this.permits.size > 0 ? pollMs : maxRecheckMs;
     status.recheck_ms = Math.max(1, Math.min(wakeMs - now, longestMs));
-    if (!suspend || wakeMs <= now + shortWaitMs) return;
+    if (!suspend || wakeMs <= now + this.shortWaitMs) return;
     status.state = "suspended";
     this.#listens = takable.some(({ path }) => journal.startOf(path).kind === "listen");
     this.#suspend(wakeMs);

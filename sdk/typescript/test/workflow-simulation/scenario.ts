@@ -33,6 +33,22 @@ export function batchOf({ body }: Program): Scenario {
   return { workflow, behave, drive: (trial) => drive(trial, () => rerun(trial) || repair(program, trial)) };
 }
 
+/** Most programs rarely wait. Here every wait suspends the job, and most steps begin with a backoff. */
+export function oftenSuspended(scenario: Scenario): Scenario {
+  return {
+    ...scenario,
+    behave: async (trial, effect, signal) => {
+      await scenario.behave(trial, effect, signal);
+      const isRetried = effect.kind !== "once" && effect.path !== "first";
+      if (isRetried && !trial.node.journal.starts.has(effect.path)) throw new Error("down");
+    },
+    drive: (trial) => {
+      trial.node.shortWaitMs = 0;
+      return scenario.drive(trial);
+    },
+  };
+}
+
 async function drive(trial: Trial, continueJob: () => boolean): Promise<void> {
   const { random, clock, node } = trial;
   do {

@@ -88,7 +88,7 @@ export class SimulatedHost extends Host {
 
   #handle(run: Runner): Promise<unknown> {
     const isRehearsal = run !== this.#attempt.replay.run;
-    const current = () => run.internals.host as SimulatedHost;
+    const current = () => (run.internals.host instanceof SimulatedHost ? run.internals.host : this);
     const act = (effect: Effect, signal: AbortSignal) => current().#act(effect, signal);
     const observe = isRehearsal ? ignore : (event: Event) => this.watch.observe(event, current().halted);
     const observeWait = isRehearsal ? ignore : (path: string, span: Span) => this.watch.awaited.set(path, span);
