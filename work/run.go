@@ -27,6 +27,8 @@ var (
 )
 
 // Run is one attempt at a job, as passed to its handler. All methods are safe for concurrent use.
+//
+// The Run of a workflow with [KeepInMemory] follows its current attempt.
 type Run struct {
 	attempt attempt
 	// latest is a workflow's current attempt. The Run of a kept workflow has only an engine in attempt.

@@ -46,8 +46,9 @@ func HandleWorkflow[In, Out any](w *Worker, kind string, fn func(ctx context.Con
 // lock, a fencing token or a resource of [Middleware] across a wait.
 //
 // Its [Run] and the values of its context are always those of the current attempt. Its branches exit, and
-// their deferred functions run, only when the worker drops it. [WithJournalCache] limits the memory, but
-// does not count local variables. Package worktest and the deploy check ignore the option.
+// their deferred functions run, when the worker drops it, as it does after the job's first attempt.
+// [WithJournalCache] limits the memory, but does not count local variables. Package worktest and the
+// deploy check ignore the option.
 func KeepInMemory() HandlerOption { return func(o *handlerOptions) { o.keeps = true } }
 
 // Go starts a branch of a workflow, and returns a future for its result. Branches run one at a time, each
