@@ -91,7 +91,7 @@ func (r *retainedWaits) apply(j *journal.Journal, changes *pb.JobWaitChanges) er
 		r.Remove(id)
 	}
 	if r.Len()+len(changes.Added) > rules.MaxWaits {
-		return jobs.Fatal(rules.FailureInvalidStep, "a workflow can have %d open waits", rules.MaxWaits)
+		return jobs.Fatal(rules.FailureInvalidStep, "a workflow can have at most %d open waits", rules.MaxWaits)
 	}
 	for _, w := range changes.Added {
 		if !r.Add(j, jobs.IndexedWait{ID: w.Id, Path: journal.Path(w.Path), Group: w.Group, Settle: w.Settle}) {
