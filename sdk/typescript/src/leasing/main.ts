@@ -1,6 +1,7 @@
 // The entry point of a worker's thread. It runs until the worker terminates it.
 import { setTimeout as sleep } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
+import { sharedController } from "../runtime/aborts.js";
 import { trustCertificates } from "../transport/certificates.js";
 import type { ThreadConfig, ToThread } from "../transport/channel.js";
 import { halves, isOverProxyLimit } from "../transport/proxies.js";
@@ -25,7 +26,7 @@ const requests = {
   FinishJobs: new Requests(link, leases, "FinishJobs"),
 };
 const journals = new Journals(link);
-const drain = new AbortController();
+const drain = sharedController();
 const poller = new Poller(link, leases, requests.FinishJobs, journals, drain.signal);
 
 parentPort?.on("message", (messages: ToThread[]) => {
