@@ -71,9 +71,25 @@ func (p *process) work(ctx context.Context) error {
 			rejected:       make(map[workflowtest.Call]bool),
 		}
 		w.report(history.Report{Type: history.ReportBegan})
+		if seed%2 == 0 {
+			if err := prelude(ctx, run); err != nil {
+				return nil, err
+			}
+		}
 		return programOf(seed).Run(ctx, run, w)
 	}, options...)
 	return worker.Run(ctx)
+}
+
+// prelude lets a program run in a workflow that was resumed from memory. Few programs are suspended
+// often enough by themselves.
+func prelude(ctx context.Context, run *work.Run) error {
+	for i := range 3 {
+		if _, err := work.Timer(ctx, run, fmt.Sprint("prelude ", i), 400*time.Millisecond).Await(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (w *world) report(report history.Report) {

@@ -104,10 +104,22 @@ class World:
         return self.end_step("sql", path, value)
 
 
+async def prelude(run: Run) -> None:
+    """Lets a program run in a workflow that was resumed from memory.
+
+    That takes a journal of 4 KiB and several suspensions, which few programs have by themselves.
+    """
+    await run.step("padding", lambda: "x" * 4096, returns=str)
+    for number in range(3):
+        await run.sleep(f"prelude {number}", 0.4)
+
+
 @app.workflow("generated-python", attempts=0, backoff=BACKOFF, keep_in_memory=KEEP_IN_MEMORY)
 async def generated(run: Run, seed: int) -> Any:
     world = World(run)
     world.report("began")
+    if seed % 2 == 0:
+        await prelude(run)
     return await interpret(generate(seed), run, world)
 
 

@@ -107,9 +107,19 @@ class ReportingWorld implements World {
   }
 }
 
-const generated = app.workflow("generated-typescript", { keepInMemory }, (run, seed: number) => {
+/**
+ * Lets a program run in a workflow that was resumed from memory. That takes a journal of 4 KiB and several suspensions,
+ * which few programs have by themselves.
+ */
+async function prelude(run: WorkflowRun): Promise<void> {
+  await run.step("padding", () => "x".repeat(4096));
+  for (let number = 0; number < 3; number++) await run.sleep(`prelude ${number}`, 400);
+}
+
+const generated = app.workflow("generated-typescript", { keepInMemory }, async (run, seed: number) => {
   const world = new ReportingWorld(run);
   world.report("began");
+  if (seed % 2 === 0) await prelude(run);
   return interpret(generate(seed), new Calls(notingArguments(run), world));
 });
 
