@@ -51,10 +51,15 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 	return err
 }
 
+// busyPollMs is the wait of a poll that follows a job. With the client's default attempt timeout, it
+// stays within the 10 s up to which a call is pipelined, which costs less than a stream of its own.
+const busyPollMs = 4000
+
 // claimWork makes one claim after another. start lets the claims record the start of their jobs.
 func (w *Worker) claimWork(ctx context.Context, table *slots.Table, start bool) error {
 	failures, kinds := 0, w.kinds()
 	var plainUntil time.Time // the cluster is too old to start a job with its claim
+	busy := false
 	for ctx.Err() == nil {
 		plan, ok := table.NextClaim()
 		if !ok {
@@ -62,7 +67,11 @@ func (w *Worker) claimWork(ctx context.Context, table *slots.Table, start bool) 
 		}
 		sent, request := w.clock(), w.claimRequest(plan, table.Claimable(kinds))
 		request.Start = start && !time.Now().Before(plainUntil)
+		if _, isClient := w.registry.(*client.Client); isClient && busy {
+			request.WaitMs = min(request.WaitMs, busyPollMs)
+		}
 		claims, err := w.claimSupported(ctx, request)
+		busy = len(claims) > 0
 		if len(request.HandlerVersions) > 0 {
 			err = awaitingUpgrade(err)
 		}
