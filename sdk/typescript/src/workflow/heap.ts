@@ -11,10 +11,8 @@ export class Heap<Item> {
   readonly #tree: Entry<Item>[] = [];
   readonly #entries = new Map<Item, Entry<Item>>();
   #added = 0;
-
-  get first(): Entry<Item> | undefined {
-    return this.#tree[0];
-  }
+  /** A field rather than a getter, because every step reads it a dozen times. */
+  first: Entry<Item> | undefined;
 
   /** A tie goes to the item that was added first. */
   set(item: Item, key: number): void {
@@ -22,6 +20,7 @@ export class Heap<Item> {
     const entry = { item, key, tie: old?.tie ?? this.#added++, index: 0 };
     this.#entries.set(item, entry);
     this.#sift(entry, old?.index ?? this.#tree.length);
+    this.first = this.#tree[0];
   }
 
   delete(item: Item): void {
@@ -30,6 +29,7 @@ export class Heap<Item> {
     this.#entries.delete(item);
     const last = this.#tree.pop();
     if (last && last !== entry) this.#sift(last, entry.index);
+    this.first = this.#tree[0];
   }
 
   /** Puts an entry at an index, and moves it up or down until the tree is in order. */

@@ -25,6 +25,7 @@ export class Agenda {
   readonly waits: wire.Wait[] = [];
   /** If it is set, it has the timers, signal waits and children instead of `waits`. */
   readonly retained: RetainedWaits | undefined;
+  readonly hasWaits: boolean;
   readonly startable: Execution[] = [];
   readonly timeout: ReturnType<Workflow["nextTimeout"]>;
   /** Something other than a wait keeps the job in the worker. */
@@ -47,10 +48,7 @@ export class Agenda {
       else if (call.question && workflow.isNew(call)) this.busy = true;
       else this.#addWait(call);
     }
-  }
-
-  get hasWaits(): boolean {
-    return this.waits.length > 0 || this.retained !== undefined;
+    this.hasWaits = this.waits.length > 0 || this.retained !== undefined;
   }
 
   #addRun(host: Host, run: Execution, unwinding: boolean, canceled: boolean): void {
