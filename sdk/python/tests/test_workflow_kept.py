@@ -14,6 +14,7 @@ from support import Nodes, cli, eventually, failure, proxy, running, text_of, wa
 from holdfast_sdk import Backoff, Holdfast, PermanentError, Worker
 from holdfast_sdk._leasing import hung, journal_cache
 from holdfast_sdk._workflow import worker_host
+from holdfast_sdk.testing import replay
 
 session = contextvars.ContextVar("session")
 own = contextvars.ContextVar("own")
@@ -398,6 +399,16 @@ def test_the_worker_of_a_test_cluster_replays(trial, cluster):
         trial.submit()
         trial.send("1", "2")
         assert trial.starts["a"] == trial.closes["a"] == 3
+
+
+def test_a_replay_test_finds_the_change_that_resuming_hides(trial):
+    trial.begin()
+    trial.setting = "new"
+    trial.send("setting")
+    history = cli("job", "history", trial.job.id, "--output=json", "--addrs", trial.addr)
+    with pytest.raises(AssertionError, match="turn 2/note"):
+        replay(trial.app("check"), history)
+    assert trial.end() == "1 2 old"
 
 
 @pytest.mark.parametrize("keeps", [False, True])

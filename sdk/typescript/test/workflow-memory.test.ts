@@ -343,6 +343,26 @@ test("a claim waits for the response to the suspension before it", async (t) => 
   if (performance.now() - sentAt < 1000) assert.deepEqual(job.starts, []);
 });
 
+test("a worker reads many journals at once without a warning about listeners", async (t) => {
+  const stderr = t.mock.method(process.stderr, "write");
+  const loops = Array.from({ length: 12 }, () => new Loop());
+  const allReading = deferred();
+  let reads = 0;
+  const url = await proxy(t, h.node, async ({ method, forward }) => {
+    if (method === "ReadJournal") {
+      reads++;
+      if (reads === loops.length) allReading.resolve();
+      await allReading.promise;
+    }
+    return forward();
+  });
+  const { kind } = ownWorker(t, { concurrency: loops.length }, url);
+  await Promise.all(loops.map((loop) => loop.begin(kind)));
+  assert.ok(reads >= loops.length);
+  const printed = stderr.mock.calls.map((call) => String(call.arguments[0]));
+  assert.doesNotMatch(printed.join(""), /MaxListeners/);
+});
+
 test("workflows share the budget of the cache, and a shutdown frees them", async (t) => {
   const { kind, warnings, stop } = ownWorker(t, { cacheLimits: { maxBytes: 55_000 } });
   const first = await new Loop().begin(kind);
