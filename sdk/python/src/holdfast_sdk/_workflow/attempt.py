@@ -278,6 +278,8 @@ class Attempt:
             await self._apply(status, agenda.timer)
         elif self._writes.due:
             await self._store([])
+        elif agenda.startable:  # the agenda is still valid, which saves `_proceed` a new one
+            await self._start(agenda.startable)
 
     def _waits_of(self, agenda: Agenda) -> Message:
         waits = [wait | self._rejections.get(wait["path"], {}) for wait in agenda.waits]
@@ -370,24 +372,30 @@ class Attempt:
 
     async def _proceed(self) -> None:
         """Starts the steps that can start, and lets one SQL step commit."""
-        if startable := Agenda(self._host, self.workflow, self._steps).startable:
-            # A step may depend on a spawn or on generated defaults, as may the row of a SQL step.
-            with_sql = (run.call.body and run.call.body.backend for run in startable)
-            if self.workflow.records and (self._writes.due or any(with_sql)):
-                await self._store([])
-            await self._host.check_timeout()
-            for run in startable:
-                self._replay.check_moved(run.call)
-            self._check()
+        workflow, steps = self.workflow, self._steps
+        if workflow.unstarted and (startable := Agenda(self._host, workflow, steps).startable):
+            await self._start(startable)
             if self._cancellation_is_due():
                 return
-            for run in startable:
-                self._steps.start(run)
-        for run in self._steps.watched:
-            if run in self._steps.running and run.commit and not run.commit.done():
+        for run in steps.watched:
+            if run in steps.running and run.commit and not run.commit.done():
                 run.commit.set_result(None)
                 self._committing = run
                 return
+
+    async def _start(self, runs: list[Execution]) -> None:
+        if self.workflow.records:
+            # A step may depend on a spawn or on generated defaults, as may the row of a SQL step.
+            with_sql = (run.call.body and run.call.body.backend for run in runs)
+            if self._writes.due or any(with_sql):
+                await self._store([])
+        await self._host.check_timeout()
+        for run in runs:
+            self._replay.check_moved(run.call)
+        self._check()
+        if not self._cancellation_is_due():
+            for run in runs:
+                self._steps.start(run)
 
     def _timer_at(self) -> float:
         until_ms, timer = self.workflow.loop.next_timer()
