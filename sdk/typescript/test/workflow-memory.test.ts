@@ -258,7 +258,8 @@ test("a failed attempt leaves nothing in its own worker, and does not disturb an
 });
 
 for (const lenient of [false, true]) {
-  test(`a ${lenient ? "lenient" : "strict"} workflow that cannot catch up is replayed without a failure`, async () => {
+  test(`a ${lenient ? "lenient" : "strict"} workflow that cannot catch up is replayed without a failure`, async (t) => {
+    const warn = t.mock.method(silent, "warn");
     let setting = "old";
     const job = await begin((run) => {
       const name = setting;
@@ -270,6 +271,9 @@ for (const lenient of [false, true]) {
     assert.deepEqual(await job.end(), ["new"]);
     assert.ok(job.endings.includes("released"));
     assert.equal(await h.warnings(job.id), "");
+    const log = JSON.stringify(warn.mock.calls.map((call) => call.arguments));
+    assert.match(log, /differs from its journal/);
+    assert.doesNotMatch(log, /--lenient|restart/);
   });
 }
 

@@ -243,7 +243,8 @@ export class Host implements LeasedAttempt {
     const diverged = code === codes.replayDiverged || code === codes.stepChanged;
     // A workflow in memory may have read an old setting, so only a replay from the start can fail this way.
     if ((this.keeps && this.suspension) || this.catchingUp || (this.resumed && diverged)) {
-      this.warn("cannot resume the workflow from memory, so the next attempt replays it", { code, error });
+      // The error would advise repairs, such as a restart, that this job does not need.
+      this.warn("the workflow in memory differs from its journal, so the next attempt replays it");
       this.halt();
     } else {
       this.warn("job attempt failed", { code, error });
