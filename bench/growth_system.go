@@ -150,6 +150,7 @@ func (s *growthSystem) measure(ctx context.Context, load growthLoad, in growthIn
 
 // drive ends a batch of waits at each suspension, until the job has completed.
 func (s *growthSystem) drive(ctx context.Context, job string, load growthLoad, in growthInput) (starts int, err error) {
+	const progressItems = 2000
 	for next := 0; err == nil; {
 		select {
 		case <-ctx.Done():
@@ -163,6 +164,9 @@ func (s *growthSystem) drive(ctx context.Context, job string, load growthLoad, i
 			case report == "waiting" && next < in.Items && load.endWaits != nil:
 				err = s.wake(ctx, load, growthBatch{job, next, min(in.Batch, in.Items-next)})
 				next += in.Batch
+				if next%progressItems < in.Batch && next < in.Items {
+					progress("    %d of %d items", next, in.Items)
+				}
 			default:
 				err = fmt.Errorf("unexpected report from a worker after %d items: %s", next, report)
 			}
