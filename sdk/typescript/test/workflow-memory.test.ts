@@ -419,3 +419,7 @@ test("a job that replays over 10,000 calls gets one warning", async () => {
 test("the option must be a boolean", () => {
   assert.throws(() => h.app.workflow("bad", { keepInMemory: "false" as never }, () => null), /true or false/);
 });
+
+test("a plain job cannot have the option", () => {
+  assert.throws(() => h.app.job("plain", { keepInMemory: true }, () => null), /needs app.workflow/);
+});

@@ -19,6 +19,12 @@ export interface DefinitionOptions extends JobOptions {
    * of steps does, with real inputs, and so do `catch` and `finally`. Set it only if that code changes nothing.
    */
   checkable?: boolean;
+  /**
+   * Keeps a suspended workflow in its worker for up to a minute, so that the next attempt there resumes it instead of
+   * replaying it. Use it for large maps and long loops. Such a workflow must not hold a lock, a fencing token or a
+   * resource of a hook across a wait. The default is false, and a plain job cannot set it.
+   */
+  keepInMemory?: boolean;
 }
 
 /** A kind of job, with the type that it is submitted with and the type in which its result is read. */

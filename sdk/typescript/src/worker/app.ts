@@ -15,14 +15,7 @@ import { Worker, type WorkerOptions } from "./worker.js";
 type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
 type Workflow<Input, Result> = (run: WorkflowRun, input: Input) => Result | PromiseLike<Result>;
 
-type WorkflowOptions = Omit<DefinitionOptions, "input" | "result" | "once"> & {
-  /**
-   * Keeps a suspended workflow in its worker for up to a minute, so that the next attempt there resumes it instead of
-   * replaying it. Use it for large maps and long loops. Such a workflow must not hold a lock, a fencing token or a
-   * resource of a hook across a wait. The default is false.
-   */
-  keepInMemory?: boolean;
-};
+type WorkflowOptions = Omit<DefinitionOptions, "input" | "result" | "once">;
 type Defaults = JobOptions & { input?: undefined; result?: undefined };
 type FailureOptions<Input> = Pick<DefinitionOptions, "version" | "checkable"> & { input?: Schema<unknown, Input> };
 
@@ -106,11 +99,10 @@ export class Holdfast extends Client {
     const [options, workflow] = typeof second === "function" ? [{}, second] : [second, third];
     if (typeof workflow !== "function")
       throw new TypeError("app.workflow needs a function: to only submit, use app.job");
-    const { version = 1, checkable = true, once } = options;
+    const { version = 1, checkable = true, keepInMemory = false, once } = options;
     if (once) throw new TypeError("a workflow cannot run at most once: pass once to its steps");
-    const { keepInMemory = false }: WorkflowOptions = options;
     if (typeof keepInMemory !== "boolean") throw new TypeError("keepInMemory must be true or false");
-    return this.#define(this.#workflows, kind, { ...options, version, checkable }, workflow, { keepInMemory });
+    return this.#define(this.#workflows, kind, { ...options, version, checkable }, workflow);
   }
 
   /**
@@ -132,7 +124,7 @@ export class Holdfast extends Client {
     if (typeof handler !== "function") throw new TypeError("app.failureHandler needs a function");
     checkNames("failureHandler", options, ["input", "version", "checkable"]);
     const { input, version, checkable } = options;
-    this.#define(this.#handlers, kind, { version, checkable }, handler, { failure: { input } });
+    this.#define(this.#handlers, kind, { version, checkable }, handler, { input });
     return { kind, handlesFailure: true };
   }
 
@@ -141,17 +133,18 @@ export class Holdfast extends Client {
     kind: string,
     options: DefinitionOptions,
     handler: Registration["handler"] | undefined,
-    { failure, keepInMemory }: Pick<Registration, "failure" | "keepInMemory"> = {},
+    failure?: Registration["failure"],
   ): JobDefinition {
     if (handler) {
       // A workflow would get the failure jobs of its kind, without their failed jobs.
       const clashes = failure ? this.#workflows.has(kind) : this.#handlers.get(kind)?.failure;
       if (handlers.has(kind) || clashes) throw new TypeError(`job kind "${kind}" already has a handler`);
-      const { input, result, version, checkable = false } = options;
+      const { input, result, version, checkable = false, keepInMemory } = options;
       if (typeof checkable !== "boolean") throw new TypeError("checkable must be true or false");
       if (version !== undefined && !(Number.isInteger(version) && version >= 1 && version <= maxHandlerVersion)) {
         throw new RangeError(`version must be an integer from 1 to ${maxHandlerVersion}, got ${version}`);
       }
+      if (keepInMemory && handlers !== this.#workflows) throw new TypeError("keepInMemory needs app.workflow");
       handlers.set(kind, { handler, input, result, version, checkable, failure, keepInMemory });
     }
     const what = `the input of a "${kind}" job`;
