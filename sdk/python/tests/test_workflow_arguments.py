@@ -10,7 +10,7 @@ import pytest
 import yarl
 from pydantic import BaseModel, HttpUrl, PostgresDsn, Secret, SecretBytes, SecretStr
 
-from holdfast_sdk._workflow.arguments import copy_of, digest_of
+from holdfast_sdk._values.arguments import copy_of, digest_of
 
 T = TypeVar("T")
 

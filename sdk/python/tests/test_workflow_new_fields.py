@@ -10,7 +10,7 @@ from pydantic import Field, create_model
 from support import await_suspension, cli, eventually, warnings_of
 
 from holdfast_sdk import Holdfast
-from holdfast_sdk._workflow.arguments import MAX_SUBSETS, added_fields, copy_of, digest_of
+from holdfast_sdk._values.arguments import MAX_SUBSETS, added_fields, copy_of, digest_of
 from holdfast_sdk.testing import replay
 
 WIDE = {f"option_{i}": 1 for i in range(20)}

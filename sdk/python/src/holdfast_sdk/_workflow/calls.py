@@ -1,8 +1,9 @@
-"""The calls of a workflow, and how a write describes them."""
+"""The calls of a workflow, and how a request describes them."""
 
 import asyncio
 import contextvars
 import hashlib
+import itertools
 import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -107,6 +108,43 @@ class Call:
         while item:
             scope, item = item.slots.scope, item.slots.outer
             yield scope + "/" + self.path[len(scope) + 1 :].lstrip("0123456789")
+
+
+class OpenWaits:
+    """The open timers, signal waits and children. See "Retained waits" in docs/spec/job-api.md."""
+
+    def __init__(self) -> None:
+        self.all: dict[tuple[Call, Waiter], Message] = {}
+        self.token: str | None = None
+        """Names the set that the node has retained. It is None unless the node can retain one."""
+        self._added: dict[tuple[Call, Waiter], Message] = {}
+        self._removed: list[int] = []
+        self._ids = itertools.count(1)
+
+    def add(self, call: Call, waiter: Waiter) -> None:
+        wait: Message = {"id": next(self._ids), "path": call.path}
+        if waiter.remaining > 1:
+            waiter.group = waiter.group or wait["id"]
+            wait |= {"group": waiter.group, "settle": waiter.settle}
+        self.all[call, waiter] = self._added[call, waiter] = wait
+
+    def remove(self, call: Call, waiter: Waiter) -> None:
+        wait = self.all.pop((call, waiter), None)
+        if wait and not self._added.pop((call, waiter), None):
+            self._removed.append(wait["id"])
+
+    @property
+    def changed(self) -> bool:
+        return bool(self._added or self._removed)
+
+    def take_changes(self) -> Message:
+        """Returns the `wait_changes` of a request, which uses up the token."""
+        added = self._added if self.token else self.all
+        changes = {"token": self.token, "added": list(added.values()), "removed": self._removed}
+        self.token = ""
+        self._added = {}
+        self._removed = []
+        return changes
 
 
 def describe(calls: list[str]) -> list[str]:

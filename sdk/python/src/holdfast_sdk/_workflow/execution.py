@@ -28,10 +28,10 @@ from .._runtime.io import log
 from .._runtime.lazy import Lazy
 from .._runtime.signals import broke_pool, raised_by_signal
 from .._runtime.threads import in_thread, is_async
+from .._values.arguments import bound_to, copy_bound, copy_of
 from .._values.codec import Message, seconds, shape_for
 from .._values.iterators import drain
 from .._values.parts import SCALARS
-from .arguments import bound_to, copy_bound, copy_of
 from .calls import Call
 from .host import Host
 from .values import step_result

@@ -33,9 +33,9 @@ from .._leasing.text import Stream, Writer
 from .._runtime.blocks import contextmanager
 from .._runtime.lazy import Lazy
 from .._sql.backend import Backend
+from .._values.arguments import bound_to, copy_bound, copy_of, digest_of
 from .._values.codec import Duration, Message, adapter_for, dumps, encode, milliseconds, seconds
 from . import groups, values
-from .arguments import bound_to, copy_bound, copy_of, digest_of
 from .calls import Body, Call
 from .groups import WorkflowFuture
 from .host import Host

@@ -22,14 +22,13 @@ from .._leasing.text import Writer
 from .._runtime import callers
 from .._runtime.lazy import Lazy
 from .._runtime.signals import raised_by_signal
+from .._values.arguments import MAX_SUBSETS, Fields, added_fields
 from .._values.codec import Message
 from . import lines
-from .arguments import MAX_SUBSETS, Fields, added_fields
-from .calls import Call, Waiter
+from .calls import Call, OpenWaits, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
-from .open_waits import OpenWaits
 
 _MAX_CANCELS = 100
 
