@@ -421,5 +421,5 @@ test("the option must be a boolean", () => {
 });
 
 test("a plain job cannot have the option", () => {
-  assert.throws(() => h.app.job("plain", { keepInMemory: true } as never, () => null), /needs app.workflow/);
+  assert.throws(() => h.app.job("bad", { keepInMemory: true } as never, () => null), /needs app.workflow/);
 });
