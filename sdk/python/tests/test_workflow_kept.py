@@ -367,9 +367,14 @@ def test_it_is_not_kept_if_a_request_finds_the_job_suspended(trial):
 
 
 def test_it_is_closed_when_it_has_been_idle(trial, monkeypatch):
+    async def shorten_idle_time(run):
+        # Before this attempt, the timer of the previous one could still get the new value.
+        monkeypatch.setattr(journal_cache, "_KEEP_SECONDS", 0)
+        return "3"
+
+    trial.actions["3"] = shorten_idle_time
     trial.begin()
     assert trial.closes["a"] == 1
-    monkeypatch.setattr(journal_cache, "_KEEP_SECONDS", 0)
     trial.send("3")
     eventually(lambda: trial.closes["a"] == 2)
     assert trial.end() == "1 2 3"
