@@ -41,6 +41,13 @@ stage-go-slow() {
 	.ci/test -tags=slow "${packages[@]}"
 }
 
+# Tests the packages with the most goroutines and locks.
+stage-race-short() {
+	# These tests are about sizes, generated programs and the rules of single calls, and take the longest here.
+	local longest='TestProperty|TestFanOut|Unstorable|EngineError|LargeValues|Continue|Schedule|TestDeadline|TestSubmit|TestConformance'
+	.ci/test -race "-skip=$longest" ./work ./work/internal/workflow ./client ./cluster ./transport/pipeline
+}
+
 stage-race() {
 	local concurrent packages
 	concurrent=$(.ci/race-packages)
