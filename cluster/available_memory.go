@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 )
 
 // unknownMemory is assumed when the amount of memory cannot be determined.
@@ -14,7 +16,7 @@ const unknownMemory = 4 << 30
 
 // AvailableMemory returns the number of bytes of memory available to this process: the machine's
 // total, or the cgroup limit if that is lower.
-func AvailableMemory() uint64 { return cmp.Or(availableMemory("/"), unknownMemory) }
+func AvailableMemory() uint64 { return cmp.Or(availableMemory(simhook.Root), unknownMemory) }
 
 // availableMemory returns 0 if the files below root do not tell.
 func availableMemory(root string) uint64 {

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster/internal/watchhub"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -192,7 +193,7 @@ func newNode(config Config, logger *slog.Logger) *Node {
 	}
 	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log, verifyNow: make(chan struct{}, 1)}
 	n.snapshots.dueBytes.Store(config.Limits.LogBytes)
-	n.quota = &stateQuota{env: e, replica: state, memory: availableMemory("/")}
+	n.quota = &stateQuota{env: e, replica: state, memory: availableMemory(simhook.Root)}
 	n.missing = &lossReports{env: e, replica: state}
 
 	// Raft drives the log and the replica, so they call back into the parts that are built on them.

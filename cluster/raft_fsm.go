@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster/internal/watchhub"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 )
 
 // replica adapts the state machine to [raft.FSM]. It tracks its own applied index, because Raft's
@@ -63,6 +64,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	if r.broken.Load() {
 		return errBroken
 	}
+	simhook.Applying(r.config.ID, entry.Index, entry.Term, entry.Data)
 	begin := time.Now()
 	result, err := r.machine.Apply(entry.Index, entry.Term, entry.Data)
 	took := time.Since(begin)

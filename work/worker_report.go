@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"math"
-	"os"
 	"runtime/debug"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -27,7 +27,7 @@ func (w *Worker) reportSelf(ctx context.Context) {
 	if !ok {
 		return
 	}
-	host, _ := os.Hostname()
+	host, _ := simhook.Hostname()
 	report := registry.WorkerReport{
 		Kinds: w.kinds(), Host: host, Version: libraryVersion(), Slots: uint32(min(w.concurrency, math.MaxInt32)),
 	}

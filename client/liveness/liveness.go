@@ -33,6 +33,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -88,7 +89,7 @@ type host struct {
 }
 
 func here() host {
-	return host{root: "/", name: os.Getenv("HOLDFAST_MACHINE"), pid: uint32(os.Getpid()), gone: gone}
+	return host{root: simhook.Root, name: os.Getenv("HOLDFAST_MACHINE"), pid: uint32(os.Getpid()), gone: gone}
 }
 
 func (h host) self() registry.LeaseOwnerLiveness {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/workflows"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work/worksql"
 )
@@ -92,14 +93,11 @@ func NewWorkflows(ctx context.Context, options Options) (*Workflows, error) {
 			w.goals[goalOf(in.name, event)] = times
 		}
 	}
-	if err := errors.Join(createEffects(ctx, sqlite, effectsTable), createEffects(ctx, postgres.pool, effectsTable+slowCommits)); err != nil {
+	if err := errors.Join(createEffects(ctx, sqlite, workflows.EffectsTable), createEffects(ctx, postgres.pool, workflows.EffectsTable+slowCommits)); err != nil {
 		return nil, errors.Join(fmt.Errorf("create the tables: %w", err), w.Close())
 	}
 	return w, nil
 }
-
-// effectsTable has no constraint that would keep a step from committing twice.
-const effectsTable = "CREATE TABLE effects (job text, path text, value text);"
 
 // slowCommits gives faults and competing inputs time to arrive during a commit in PostgreSQL.
 const slowCommits = `
@@ -282,19 +280,10 @@ func (w *Workflows) awaitState(ctx context.Context, id string) (state string) {
 }
 
 func (w *Workflows) readGeneration(ctx context.Context, id string) error {
-	record, err := w.Admin.GetProcess(ctx, id)
+	generation, err := workflows.ReadGeneration(ctx, w.Admin, id)
 	if err != nil {
 		return err
 	}
-	job, err := w.withEvents(ctx, &record)
-	if err != nil {
-		return err
-	}
-	fence, err := w.Admin.CheckFence(ctx, id, 1)
-	if err != nil {
-		return err
-	}
-	generation := history.WorkflowGeneration{Job: job, LastToken: fence.FencingToken}
 	w.update(func() { w.seen.Generations = append(w.seen.Generations, generation) })
 	return nil
 }
@@ -331,19 +320,9 @@ func (w *Workflows) awaitIdle(ctx, finishing context.Context) error {
 }
 
 func (w *Workflows) readRows(ctx context.Context, db *sql.DB) error {
-	rows, err := db.QueryContext(ctx, "SELECT job, path, value FROM effects")
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var row history.WorkflowRow
-		if err := rows.Scan(&row.Job, &row.Call, &row.Value); err != nil {
-			return err
-		}
-		w.seen.Rows = append(w.seen.Rows, row)
-	}
-	return rows.Err()
+	rows, err := workflows.ReadRows(ctx, db)
+	w.seen.Rows = append(w.seen.Rows, rows...)
+	return err
 }
 
 // Close stops all processes. The context that was passed to Start must be done.

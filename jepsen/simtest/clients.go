@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,6 +55,23 @@ func (s *simulation) dial(from *simnet.Endpoint, options ...client.Option) *clie
 	return c
 }
 
+// insist repeats a call for as long as the cluster is unavailable or full. Any other error is a violation,
+// such as a job that has failed or an acknowledged one that does not exist.
+func (s *simulation) insist(what string, call func() error) {
+	unavailable := []registry.Code{registry.CodeNoLeader, registry.CodeNotLeader, registry.CodeOutcomeUnknown, registry.CodeOverloaded}
+	for s.ctx.Err() == nil {
+		switch err := call(); {
+		case err == nil:
+			return
+		case retry.StateFull(err):
+			s.count("state-full")
+		case !slices.Contains(unavailable, registry.CodeOf(err)):
+			s.violated("%s: %v", what, err)
+		}
+		retry.Sleep(s.ctx, time.Second)
+	}
+}
+
 const eventType = "entry"
 
 func registration(id string) model.RegisterProcess {
@@ -68,7 +86,9 @@ func registration(id string) model.RegisterProcess {
 // write makes a recorded write, and reports whether it was acknowledged.
 func (s *simulation) write() bool {
 	s.lastWrite++
-	return s.operator.Do(s.ctx, registration(fmt.Sprint("write-", s.lastWrite))).Outcome == history.OK
+	op := s.operator.Do(s.ctx, registration(fmt.Sprint("write-", s.lastWrite)))
+	s.checkClock(op.Info.ClockMs)
+	return op.Outcome == history.OK
 }
 
 // startLeaseClients starts clients that compete for leases until ctx is done. Every other one has no
@@ -109,6 +129,8 @@ func (c *leaseClient) holdLease(ctx context.Context, id string) {
 		return
 	}
 	c.registered = id
+	// The read must include what the other client has just written.
+	c.Do(ctx, model.GetProcessLease{ProcessID: id})
 	c.count++
 	ttl := between(c.random, time.Second, 10*time.Second)
 	ttlMs := uint64(ttl.Milliseconds())

@@ -25,24 +25,6 @@ func (s *simulation) crashAll(*member) (heal func()) {
 	return nothing
 }
 
-// crashInAppend crashes a node just before or after it writes entries. A leader has already sent
-// them to its followers.
-func (s *simulation) crashInAppend(victim *member) (heal func()) {
-	if !victim.running() {
-		return nothing
-	}
-	p, afterWrite := victim.process, s.random.IntN(2) == 0
-	return p.log.inject(func(write func() error) error {
-		if afterWrite {
-			_ = write() // the process does not live to see the result
-		}
-		time.Sleep(2 * simnet.MaxLatency)
-		p.endpoint.Kill()
-		<-p.discarded
-		return errCrashed
-	})
-}
-
 func (s *simulation) restartNode(victim *member) (heal func()) {
 	s.stop(victim)
 	return nothing
@@ -135,7 +117,7 @@ func (s *simulation) delayMessages(victim *member) (heal func()) {
 func (s *simulation) compactBehind(victim *member) (heal func()) {
 	s.crash(victim)
 	s.await(5*time.Second, func() bool { return s.leader() != nil })
-	s.appendEntries(trailingLogs + 1)
+	s.appendEntries(s.settings.TrailingLogs + 1)
 	for _, m := range s.members {
 		s.takeSnapshot(m)
 	}
@@ -144,27 +126,72 @@ func (s *simulation) compactBehind(victim *member) (heal func()) {
 
 // appendEntries makes the leader append n entries that change nothing, unless it fails first.
 func (s *simulation) appendEntries(n int) {
-	leader := s.leader()
-	if leader == nil {
-		return
+	if leader := s.leader(); leader != nil {
+		leader.appendEntries(n)
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+}
+
+func (p *process) appendEntries(n int) {
+	ctx, cancel := context.WithTimeout(p.simulation.ctx, 5*time.Second)
 	defer cancel()
 	for range n {
-		if err := leader.SetRetention(ctx, retentionRule); err != nil {
+		if err := p.SetRetention(ctx, retentionRule); err != nil {
 			return
 		}
 	}
 }
 
 func (s *simulation) takeSnapshot(m *member) {
-	if !m.running() {
-		return
+	if m.running() {
+		m.takeSnapshot()
 	}
+}
+
+func (p *process) takeSnapshot() {
+	ctx, cancel := context.WithTimeout(p.simulation.ctx, 30*time.Second)
+	defer cancel()
+	p.snapshotRequests.Add(1)
 	// Raft declines while a membership change is uncommitted.
-	if err := m.TakeSnapshot(s.ctx); err != nil {
-		s.trace.printf("%s takes no snapshot: %v", m.id, err)
+	if err := p.TakeSnapshot(ctx); err != nil {
+		p.simulation.trace.printf("%s takes no snapshot: %v", p.id, err)
 	}
+	if ctx.Err() == nil {
+		p.snapshotRequests.Add(-1)
+	}
+}
+
+// fillState hands the leadership to a node whose quota the state has reached, or exceeds by up to the
+// whole headroom. That has the effect of a full state, without the cost of filling one.
+func (s *simulation) fillState(leader *member) {
+	percent := 99 + s.random.Uint64N(55)
+	settings := s.settings
+	settings.StateQuota = leader.status().StateBytes * 100 / percent
+	full := s.others(leader)[0]
+	s.stop(full)
+	s.startWith(full, settings)
+	defer s.stop(full)
+	s.startWorkflows()
+	time.Sleep(between(s.random, 0, time.Second))
+	s.trace.printf("the state is at %d%% of the quota of %s", percent, full.id)
+	s.await(10*time.Second, func() bool {
+		s.moveLeadership(full)
+		return s.await(time.Second, full.serves)
+	})
+	time.Sleep(between(s.random, 5*time.Second, 40*time.Second))
+}
+
+// maxSleep is the longest that a goroutine sleeps at one lock or channel.
+const maxSleep = 100 * time.Millisecond
+
+// slowGoroutines lets messages and timers arrive between two steps of a goroutine, as on a busy machine.
+func (s *simulation) slowGoroutines(*member) (heal func()) {
+	s.setSleeps(choose[uint64](s.random, 30, 100, 1000))
+	return func() { s.setSleeps(0) }
+}
+
+func (s *simulation) setSleeps(oneIn uint64) {
+	s.sleepOneIn = oneIn
+	s.SetYields(s.settings.YieldOneIn, oneIn, uint64(maxSleep))
 }
 
 func (s *simulation) moveLeadership(victim *member) (heal func()) {
@@ -210,6 +237,8 @@ func (s *simulation) isolateWorker(*member) (heal func()) {
 
 // replaceMember adds a node and removes another, and crashes the leader during one of the changes.
 func (s *simulation) replaceMember(leader *member) {
+	s.changingMembers.Store(true)
+	defer s.changingMembers.Store(false)
 	old := s.members[s.random.IntN(len(s.members))]
 	added := s.newMember()
 	s.start(added)

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/holdfast-registry/holdfast/cluster"
 )
 
 // These scripts provoke the bugs of hashicorp/raft that ADR 0002 lists. Each needs a sequence of
@@ -126,7 +124,7 @@ func (s *simulation) rejoinDuringTakeover(deposed *member) {
 	next, third := others[0], others[1]
 	// Raft retries at the pace of its commit timeout, so this needs the default.
 	s.stop(next)
-	s.startWith(next, cluster.Timing{})
+	s.startWith(next, s.settings.withDefaultCommit())
 	defer s.stop(next)
 	if s.awaitRecovery("a restart") != deposed {
 		return
@@ -208,7 +206,7 @@ func (s *simulation) sendOldSnapshot(leader *member) {
 	var snapshot sync.WaitGroup
 	snapshot.Go(func() { s.takeSnapshot(leader) })
 	time.Sleep(10 * time.Millisecond)
-	s.appendEntries(trailingLogs/2 + s.random.IntN(trailingLogs))
+	s.appendEntries(s.settings.TrailingLogs/2 + s.random.IntN(s.settings.TrailingLogs))
 
 	defer s.messages.drop(func(m message) bool { return toFollower(m) && m.response && !isClosed(written) })()
 	end := follower.status().LastLogIndex
@@ -233,5 +231,5 @@ func (s *simulation) isolateAfterSnapshot(leader *member) {
 		return m.to == follower.id && m.replicates() && installed.Load()
 	})()
 	s.start(follower)
-	time.Sleep(5 * snapshotInterval)
+	time.Sleep(5 * s.settings.SnapshotInterval)
 }

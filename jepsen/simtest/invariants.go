@@ -2,8 +2,12 @@ package simtest
 
 import (
 	"context"
+	"hash/crc32"
 	"log/slog"
 	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // invariants holds what the nodes have done so far, for the checks that run while they do it.
@@ -12,6 +16,54 @@ type invariants struct {
 	// leaders has the node that replicated in each term.
 	leaders  map[uint64]string
 	installs map[installation]int
+	// applied has the first entry that any node applied at each index.
+	applied map[uint64]appliedEntry
+}
+
+type appliedEntry struct {
+	term     uint64
+	checksum uint32
+}
+
+func newInvariants() invariants {
+	return invariants{leaders: make(map[uint64]string), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry)}
+}
+
+// applying checks that all nodes apply the same entry at an index.
+func (s *simulation) applying(id string, index, term uint64, data []byte) {
+	s.trace.applied(id, index, term, data)
+	entry := appliedEntry{term, crc32.ChecksumIEEE(data)}
+	s.invariants.mu.Lock()
+	defer s.invariants.mu.Unlock()
+	if first, ok := s.invariants.applied[index]; !ok {
+		s.invariants.applied[index] = entry
+	} else if first != entry {
+		s.violated("the replicas differ: at index %d, %s applies %+v instead of %+v", index, id, entry, first)
+	}
+}
+
+// deniedPreVote checks that a voter does not stay loyal to a leader that was already silent when the
+// request was sent. The voter must have no other reason: a later term, a longer log, or other members.
+func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequest, sent time.Time) {
+	s := p.simulation
+	found, ok := s.processes.Load(voterID)
+	if !ok || s.changingMembers.Load() {
+		return
+	}
+	voter := found.(*process)
+	leader, _, _ := voter.Leader()
+	if voter.exited() || leader == "" || leader == voterID || voter.CurrentTerm() >= request.Term {
+		return
+	}
+	var last raft.Log
+	if index, err := voter.log.LastIndex(); err != nil || voter.log.GetLog(index, &last) != nil {
+		return
+	}
+	isAhead := last.Term > request.LastLogTerm || last.Term == request.LastLogTerm && last.Index > request.LastLogIndex
+	silence := time.Duration(voter.LastContactMs())*time.Millisecond - time.Since(sent)
+	if !isAhead && silence > s.settings.leaderLease()+time.Millisecond {
+		s.violated("%s does not vote for %s, although its leader has been silent for %v", voterID, p.id, silence)
+	}
 }
 
 // installation is a snapshot that a follower has acknowledged.
@@ -35,7 +87,7 @@ func (p *process) leads(term uint64) {
 	case p.id:
 	case "":
 		s.invariants.leaders[term] = p.id
-		s.count("leader changes")
+		s.count("new-leader")
 	default:
 		s.violated("term %d has two leaders: %s and %s", term, first, p.id)
 	}
@@ -44,7 +96,7 @@ func (p *process) leads(term uint64) {
 // installed checks that a snapshot lets its follower catch up.
 func (p *process) installed(i installation) {
 	s := p.simulation
-	s.count("snapshot transfers")
+	s.count("snapshot-sent")
 	s.invariants.mu.Lock()
 	defer s.invariants.mu.Unlock()
 	s.invariants.installs[i]++
@@ -53,19 +105,21 @@ func (p *process) installed(i installation) {
 	}
 }
 
-// wroteSnapshot checks that a snapshot has something new.
+// wroteSnapshot checks that a snapshot has something new, unless a fault has asked for it.
 func (p *process) wroteSnapshot(index uint64) {
-	p.simulation.count("snapshots")
-	if p.snapshotIndex.Swap(index) == index {
+	p.simulation.count("snapshot")
+	if p.snapshotIndex.Swap(index) == index && p.snapshotRequests.Load() == 0 {
 		p.simulation.violated("%s rewrites its snapshot at index %d", p.id, index)
 	}
+	// Snapshots are named after the millisecond, and no disk syncs two in the same one.
+	time.Sleep(time.Millisecond)
 	if pause := p.afterSnapshot.Load(); pause != nil {
 		(*pause)()
 	}
 }
 
-// nodeLog is the [slog.Handler] of a node. It traces each line, and reports alarms: no fault here
-// justifies one that does not also stop the node.
+// nodeLog is the [slog.Handler] of a node. It traces each line, and reports the alarms that no fault
+// justifies.
 type nodeLog struct{ *process }
 
 func (l nodeLog) Enabled(_ context.Context, level slog.Level) bool {
@@ -84,6 +138,9 @@ func (l nodeLog) Handle(_ context.Context, record slog.Record) error {
 	l.simulation.trace.printf("%s: %s %v", l.id, record.Message, attrs)
 	for _, a := range attrs {
 		switch {
+		case a.Key == "watchdog" && a.Value.String() == "clock" && l.simulation.clocksWrong.Load():
+			l.simulation.count("clock-alarm")
+		case a.Key == "watchdog" && a.Value.String() == "state_quota" && l.isFull:
 		case a.Key == "watchdog":
 			l.simulation.violated("%s raises an alarm: %s %v", l.id, record.Message, attrs)
 		case a.Key == "index" && record.Message == "wrote a snapshot":

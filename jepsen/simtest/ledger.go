@@ -112,24 +112,6 @@ func (l *ledger) submit(id string, p plan) {
 	}
 }
 
-// insist repeats a call for as long as the cluster is unavailable. Any other error is a violation,
-// such as a job that has failed or an acknowledged one that does not exist.
-func (l *ledger) insist(what string, call func() error) {
-	for {
-		err := call()
-		switch registry.CodeOf(err) {
-		case registry.CodeNoLeader, registry.CodeNotLeader, registry.CodeOutcomeUnknown, registry.CodeOverloaded:
-			if retry.Sleep(l.ctx, time.Second) {
-				continue
-			}
-		}
-		if err != nil {
-			l.violated("%s: %v", what, err)
-		}
-		return
-	}
-}
-
 // history returns the history of a step. l.mu must be held.
 func (l *ledger) history(job, name string) *stepHistory {
 	id := stepID{job, name}
@@ -146,7 +128,7 @@ func (l *ledger) stepBegan(run *work.Run, name string) int {
 	l.lastRun++
 	h := l.history(run.ID(), name)
 	if len(h.runs) > 0 && h.runs[len(h.runs)-1].token != run.Lease().Lease().FencingToken {
-		l.count("steps resumed under another lease")
+		l.count("step-rerun")
 	}
 	h.runs = append(h.runs, stepRun{result: l.lastRun, token: run.Lease().Lease().FencingToken})
 	l.checkStep(run.ID(), name, h)
@@ -197,12 +179,13 @@ func (l *ledger) checkRetention() {
 	for id, at := range l.finished {
 		switch age := now.Sub(at); {
 		case age < 0:
-		case retained[id] && age > retentionPeriod+passLag:
+		case retained[id] && age > retentionPeriod+passLag+l.clockLead:
 			l.violated("retention has not deleted %s, which finished %v ago", id, age)
 		case !retained[id] && age < retentionPeriod-resultLag:
 			l.violated("%s is deleted, although it finished only %v ago", id, age)
 		case !retained[id]:
-			l.count("jobs deleted by retention")
+			l.count("job-expired")
+			delete(l.finished, id)
 		}
 	}
 }
@@ -247,7 +230,7 @@ func (l *ledger) checkEnd() {
 	defer l.mu.Unlock()
 	for id, h := range l.steps {
 		if id.name == lastStep && h.recorded != 0 {
-			l.count("jobs")
+			l.count("job")
 		}
 	}
 }

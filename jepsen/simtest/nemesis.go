@@ -11,12 +11,10 @@ import (
 )
 
 const (
-	// faultInterval is the mean time from one fault to the next.
-	faultInterval = 30 * time.Second
 	// recoveryLimit is how long the cluster has to serve, and its followers to catch up, after a fault.
 	recoveryLimit = 45 * time.Second
-	// A leader applies retention rules only after it has led for ten minutes. From calmAfter on, faults
-	// therefore spare the leader until it has led for calmFor.
+	// A leader applies retention rules only after it has led for ten minutes. From calmAfter in each
+	// hour, faults therefore spare the leader until it has led for calmFor.
 	calmAfter, calmFor = 20 * time.Minute, 12 * time.Minute
 )
 
@@ -29,27 +27,42 @@ type fault struct {
 	script func(s *simulation, leader *member)
 	// mild faults do not depose the leader if the victim is a follower.
 	mild bool
+	// tolerated faults leave the other nodes able to serve, if no other fault overlaps.
+	tolerated bool
 }
 
-// faults lists every kind of fault.
-var faults = []fault{
-	{name: "crash", begin: (*simulation).crashNode, mild: true},
-	{name: "crash-in-append", begin: (*simulation).crashInAppend, mild: true},
+// generalFaults know nothing of particular bugs.
+var generalFaults = []fault{
+	{name: "crash", begin: (*simulation).crashNode, mild: true, tolerated: true},
+	{name: "crash-in-append", begin: (*simulation).crashInAppend, mild: true, tolerated: true},
+	{name: "torn-append", begin: (*simulation).tearAppend, mild: true, tolerated: true},
+	{name: "broken-disk", begin: (*simulation).breakDisk, mild: true, tolerated: true},
+	{name: "slow-disk", begin: (*simulation).slowDisk, mild: true},
 	{name: "crash-all", begin: (*simulation).crashAll},
-	{name: "restart", begin: (*simulation).restartNode, mild: true},
-	{name: "isolate", begin: (*simulation).isolate, mild: true},
+	{name: "restart", begin: (*simulation).restartNode, mild: true, tolerated: true},
+	{name: "isolate", begin: (*simulation).isolate, mild: true, tolerated: true},
 	{name: "one-way", begin: (*simulation).cutOneWay, mild: true},
 	{name: "bridge", begin: (*simulation).cutOneLink},
 	{name: "slow-network", begin: (*simulation).slowNetwork, mild: true},
 	{name: "lost-messages", begin: (*simulation).loseMessages, mild: true},
 	{name: "late-messages", begin: (*simulation).delayMessages, mild: true},
+	{name: "blocked-messages", begin: (*simulation).blockMessages},
 	{name: "reset", begin: (*simulation).resetConnections, mild: true},
 	{name: "compaction", begin: (*simulation).compactBehind, mild: true},
 	{name: "transfer", begin: (*simulation).moveLeadership},
+	{name: "clock-jump", begin: (*simulation).jumpClock},
+	{name: "clock-skew", begin: (*simulation).skewClocks},
+	{name: "slow-goroutines", begin: (*simulation).slowGoroutines},
 	{name: "worker-crash", begin: (*simulation).crashWorker, mild: true},
 	{name: "worker-restart", begin: (*simulation).restartWorker, mild: true},
 	{name: "worker-isolate", begin: (*simulation).isolateWorker, mild: true},
 	{name: "replace-member", script: (*simulation).replaceMember},
+	{name: "full-state", script: (*simulation).fillState},
+	{name: "storm", script: (*simulation).storm},
+}
+
+// raftScripts each provoke a known bug of hashicorp/raft.
+var raftScripts = []fault{
 	{name: "disk-stall", script: (*simulation).stallDisk},
 	{name: "late-votes", script: (*simulation).delayVotes},
 	{name: "half-vote", script: (*simulation).crashInVote},
@@ -61,32 +74,52 @@ var faults = []fault{
 	{name: "idle-snapshot", script: (*simulation).isolateAfterSnapshot},
 }
 
-// injectFaults injects faults until ctx is done. It deals them from a shuffled deck, so that every
-// kind occurs in every hour.
-func (s *simulation) injectFaults(ctx context.Context) {
-	all, interval := faults, faultInterval
-	if len(s.Faults) > 0 {
-		all = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !slices.Contains(s.Faults, f.name) })
-		interval = 0
-		if len(all) != len(s.Faults) {
-			s.abort("one of the faults %q does not exist", s.Faults)
-		}
+// FaultNames returns the names of the general faults, and those of the scripts for Raft's known bugs.
+func FaultNames() (general, scripts []string) {
+	for _, f := range generalFaults {
+		general = append(general, f.name)
 	}
+	for _, f := range raftScripts {
+		scripts = append(scripts, f.name)
+	}
+	return general, scripts
+}
+
+// selectedFaults has a fault as often as the settings name it.
+func (s *simulation) selectedFaults() (selected []fault) {
+	all := slices.Concat(generalFaults, raftScripts)
+	for _, name := range s.settings.Faults {
+		i := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
+		if i < 0 {
+			s.abort("the fault %q does not exist", name)
+		}
+		selected = append(selected, all[i])
+	}
+	return selected
+}
+
+// injectFaults injects faults until ctx is done. It deals them from a shuffled deck, so that every
+// selected kind occurs in every hour.
+func (s *simulation) injectFaults(ctx context.Context) {
+	all, interval := s.selectedFaults(), s.settings.FaultInterval
 	var deck []fault
-	began, retentionChecked := time.Now(), len(s.Faults) > 0
+	began, nextCalm := time.Now(), calmAfter
 	term, termBegan := uint64(0), began
 	for retry.Sleep(ctx, between(s.random, time.Second, 5*time.Second)+max(0, time.Duration(s.lastFault)*interval-time.Since(began))) {
+		// Most workflows take a few seconds, and should be running when the fault begins.
+		s.startWorkflows()
+		time.Sleep(between(s.random, 0, 1500*time.Millisecond))
 		leader := s.awaitRecovery("a pause")
 		if leader.CurrentTerm() != term {
 			term, termBegan = leader.CurrentTerm(), time.Now()
 		}
-		s.spareLeader = !retentionChecked && time.Since(began) > calmAfter
+		s.spareLeader = len(s.Faults) == 0 && time.Since(began) > nextCalm
 		if s.spareLeader && time.Since(termBegan) > calmFor {
 			s.jobs.checkRetention()
-			retentionChecked = true
+			nextCalm += time.Hour
 		}
 		if s.spareLeader {
-			s.inject(leader, s.draw(func(f fault) bool { return f.mild }))
+			s.inject(leader, s.draw(all, func(f fault) bool { return f.mild })...)
 			continue
 		}
 		if len(deck) == 0 {
@@ -96,35 +129,39 @@ func (s *simulation) injectFaults(ctx context.Context) {
 		chosen := []fault{deck[0]}
 		deck = deck[1:]
 		if chosen[0].begin != nil && len(s.Faults) == 0 && s.random.IntN(3) == 0 {
-			chosen = append(chosen, s.draw(func(f fault) bool { return f.begin != nil && f.name != chosen[0].name }))
+			chosen = append(chosen, s.draw(all, func(f fault) bool { return f.begin != nil && f.name != chosen[0].name })...)
 		}
 		s.inject(leader, chosen...)
 	}
 	s.awaitRecovery("the last fault")
 }
 
-func (s *simulation) draw(suits func(fault) bool) fault {
-	for {
-		if f := faults[s.random.IntN(len(faults))]; suits(f) {
-			return f
-		}
+// draw returns one suitable fault, or none if there is none.
+func (s *simulation) draw(all []fault, suits func(fault) bool) []fault {
+	suitable := slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return !suits(f) })
+	if len(suitable) == 0 {
+		return nil
 	}
+	return []fault{choose(s.random, suitable...)}
 }
 
 // inject injects overlapping faults, heals them, and checks that the cluster recovers.
 func (s *simulation) inject(leader *member, chosen ...fault) {
+	if len(chosen) == 0 {
+		return
+	}
 	s.lastFault += len(chosen)
-	record := history.Fault{Number: s.lastFault}
-	for _, f := range chosen {
-		record.Name += f.name + " "
-		s.count("faults")
-		s.count("fault " + f.name)
+	s.add("fault", len(chosen))
+	record := history.Fault{Number: s.lastFault, Name: chosen[0].name, Detail: leader.id + " is the leader"}
+	for _, f := range chosen[1:] {
+		record.Detail += ", overlaps with " + f.name
 	}
 	enter := func(phase history.Phase) {
 		record.Phase = phase
 		s.faulty.Store(phase != history.Recovered)
 		s.recorder.Fault(record)
-		s.trace.printf("=== fault %d, %s%s", record.Number, record.Name, phase)
+		_ = s.recorder.Flush() // in case a node panics; Close returns the error too
+		s.trace.printf("=== fault %d, %s: %s", record.Number, record.Name, phase)
 	}
 	enter(history.Begin)
 	for _, heal := range s.begin(leader, chosen) {
@@ -133,6 +170,7 @@ func (s *simulation) inject(leader *member, chosen ...fault) {
 	enter(history.End)
 	s.awaitRecovery(fmt.Sprintf("fault %d (%s)", record.Number, record.Name))
 	enter(history.Recovered)
+	s.clocksWrong.Store(false)
 	// A later snapshot transfer would hide a divergence, but hashing is too slow for every fault.
 	if chosen[0].script != nil {
 		s.compareReplicas()
@@ -159,14 +197,18 @@ func (s *simulation) begin(leader *member, chosen []fault) (heals []func()) {
 	// Half of the faults end during an election, and the others outlast leases and timeouts.
 	if s.random.IntN(2) == 0 {
 		time.Sleep(between(s.random, 0, 25*time.Second))
+		if len(chosen) == 1 && chosen[0].tolerated && !s.await(failoverLimit, s.write) {
+			s.violated("no write succeeds for %v during %s, although a majority is healthy", failoverLimit, chosen[0].name)
+		}
 	}
 	return heals
 }
 
-// checkFindings checks that a fault is not mistaken for clock skew: all nodes share one clock.
+// checkFindings checks that no other fault is mistaken for clock skew.
 func (s *simulation) checkFindings() {
 	m := s.others(nil)[0]
-	if !m.running() {
+	isSkewed := func(m *member) bool { return m.clock.skew().Abs() > harmlessSkew }
+	if !m.running() || s.clocksWrong.Load() || slices.ContainsFunc(s.members, isSkewed) {
 		return
 	}
 	status, _ := m.ClusterStatus(s.ctx) // a failure leaves no findings

@@ -25,17 +25,6 @@ import (
 // voters is the size of the cluster. One more host is free for a node that replaces a member.
 const voters = 3
 
-// slowCommit replaces the default commit timeout of 10 ms, whose idle messages would take most of
-// the CPU time of a run.
-const slowCommit = time.Second
-
-// The snapshot settings compact the log about every two minutes, as far as `holdfast serve` allows.
-const (
-	snapshotEntries  = 512
-	snapshotInterval = 5 * time.Second
-	trailingLogs     = 64
-)
-
 // member is a node across its restarts. Only the goroutine that injects faults uses it.
 type member struct {
 	id   string
@@ -44,6 +33,7 @@ type member struct {
 	founders []node.Peer
 	dir      string
 	removed  atomic.Bool
+	clock    *clock
 	// process is nil while the node is down.
 	*process
 }
@@ -57,10 +47,16 @@ type process struct {
 	log        logStore
 	// mayExit is set by a fault that a watchdog should respond to.
 	mayExit atomic.Bool
+	// isFull means that the state may exceed the quota of this process.
+	isFull bool
+	// tear, if set, damages the copy of the data directory after a crash.
+	tear atomic.Pointer[func(dir string) error]
 	// leaving is set once the operator has begun to remove the node.
 	leaving *atomic.Bool
 	// snapshotIndex is that of the last snapshot that the process wrote.
 	snapshotIndex atomic.Uint64
+	// snapshotRequests counts the snapshots that faults have asked for, and that may still be written.
+	snapshotRequests atomic.Int32
 	// afterSnapshot, if set, is called between writing a snapshot and compacting the log.
 	afterSnapshot atomic.Pointer[func()]
 	// discarded is closed once the data directory has been copied after a crash.
@@ -89,7 +85,7 @@ func (s *simulation) bootstrap() {
 // newMember adds a node with a new ID on a free host, without starting it.
 func (s *simulation) newMember() *member {
 	s.lastID++
-	m := &member{id: fmt.Sprint("n", s.lastID), host: nodeHost(0), dir: s.newDir()}
+	m := &member{id: fmt.Sprint("n", s.lastID), host: nodeHost(0), dir: s.newDir(), clock: &clock{Clock: cluster.SystemClock()}}
 	for slices.ContainsFunc(s.members, func(other *member) bool { return other.host == m.host }) {
 		m.host = m.host.Next()
 	}
@@ -99,24 +95,27 @@ func (s *simulation) newMember() *member {
 
 func (s *simulation) newDir() string {
 	s.lastDir++
-	return filepath.Join(s.dir, fmt.Sprint(s.lastDir))
+	return filepath.Join(s.DataDir, fmt.Sprint(s.lastDir))
 }
 
 // start starts a node unless it is running. Like a service manager, it replaces one that has exited.
-func (s *simulation) start(m *member) { s.startWith(m, cluster.Timing{Commit: slowCommit}) }
+func (s *simulation) start(m *member) { s.startWith(m, s.settings) }
 
-func (s *simulation) startWith(m *member, timing cluster.Timing) {
+func (s *simulation) startWith(m *member, settings Settings) {
 	if m.running() {
 		return
 	}
 	s.crash(m)
 	p := &process{simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.Attach(m.host), discarded: make(chan struct{})}
+	p.isFull = settings.StateQuota < s.settings.StateQuota
 	started, err := node.Start(context.Background(), node.Config{
 		ID: m.id, DataDir: m.dir, Socket: p.endpoint, Peers: m.founders, Advertise: addrOf(m.host), CountFromOne: true,
-		Timing: timing, SnapshotEntries: snapshotEntries, SnapshotInterval: snapshotInterval, TrailingLogs: trailingLogs,
+		Timing:          cluster.Timing{Heartbeat: settings.Heartbeat, Election: settings.Heartbeat, LeaderLease: settings.leaderLease(), Commit: settings.Commit},
+		SnapshotEntries: settings.SnapshotEntries, SnapshotInterval: settings.SnapshotInterval, TrailingLogs: uint64(settings.TrailingLogs),
 		// Faults cause more snapshot transfers than the watchdog tolerates. See process.installed.
-		Limits: cluster.Limits{Installs: 1000, LagInterval: 15 * time.Second},
-		Logger: slog.New(nodeLog{p}), Fatal: p.fatal,
+		// The default of LogBytes would depend on the free space of the real disk.
+		Limits: cluster.Limits{Installs: 1000, LagInterval: 15 * time.Second, LogBytes: 256 << 20, StateBytes: settings.StateQuota},
+		Logger: slog.New(nodeLog{p}), Fatal: p.fatal, Clock: m.clock,
 		WrapLogStore: func(store raft.LogStore) raft.LogStore {
 			p.log.LogStore = store
 			return &p.log
@@ -127,6 +126,7 @@ func (s *simulation) startWith(m *member, timing cluster.Timing) {
 		s.abort("%s does not start: %v", m.id, err)
 	}
 	p.Node, m.process = started, p
+	s.processes.Store(m.id, p)
 }
 
 // crash stops a node without a shutdown. Goroutines cannot be killed, so it disconnects the process
@@ -137,10 +137,15 @@ func (s *simulation) crash(m *member) {
 		return
 	}
 	p.endpoint.Kill()
-	// No file changes while all other goroutines are blocked.
+	// No file changes while all other goroutines are blocked, and this one does not sleep.
+	defer s.setSleeps(s.sleepOneIn)
+	s.setSleeps(0)
 	synctest.Wait()
 	m.process, m.dir = nil, s.newDir()
 	s.must(os.CopyFS(m.dir, os.DirFS(dir)))
+	if tear := p.tear.Load(); tear != nil {
+		s.must((*tear)(m.dir))
+	}
 	close(p.discarded)
 	s.background.Go(func() {
 		// A process without a network cannot shut down cleanly.
@@ -155,12 +160,24 @@ func (s *simulation) stop(m *member) {
 		s.crash(m)
 		return
 	}
-	if err := m.Close(context.Background()); err != nil {
-		s.violated("%s does not shut down: %v", m.id, err)
+	p, closed := m.process, make(chan error, 1)
+	s.background.Go(func() { closed <- p.Close(context.Background()) })
+	select {
+	case err := <-closed:
+		if err != nil && !p.mayExit.Load() {
+			s.violated("%s does not shut down: %v", m.id, err)
+		}
+	case <-p.endpoint.Killed(): // by a fault of its disk
+	case <-time.After(shutdownLimit):
+		if !p.mayExit.Load() {
+			s.violated("%s does not shut down within %v", m.id, shutdownLimit)
+		}
 	}
-	m.endpoint.Kill()
-	m.process = nil
+	s.crash(m)
 }
+
+// shutdownLimit is how long a service manager waits before it kills a node.
+const shutdownLimit = 90 * time.Second
 
 func (m *member) running() bool { return m.process != nil && !m.exited() }
 
@@ -190,7 +207,7 @@ func (p *process) fatal(err error) {
 		p.simulation.violated("committed entries are lost: %s: %v", p.id, err)
 	case errors.Is(err, cluster.ErrRemoved) && p.leaving.Load():
 	case stuckTransfer, stuckTakeover:
-		p.simulation.count("watchdog exits")
+		p.simulation.count("watchdog-exit")
 	case !p.mayExit.Load():
 		p.simulation.violated("%s exits unexpectedly: %v", p.id, err)
 	}
@@ -232,9 +249,12 @@ func (s *simulation) others(except *member) []*member {
 
 // transfer asks a leader to hand over. Faults may make that fail.
 func (s *simulation) transfer(from, to *member) {
-	if !from.running() {
-		return
+	if from.running() {
+		from.transferTo(to.id)
 	}
-	err := from.TransferLeadership(context.Background(), to.id)
-	s.trace.printf("transfer from %s to %s: %v", from.id, to.id, err)
+}
+
+func (p *process) transferTo(id string) {
+	err := p.TransferLeadership(context.Background(), id)
+	p.simulation.trace.printf("transfer from %s to %s: %v", p.id, id, err)
 }

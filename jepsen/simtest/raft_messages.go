@@ -147,7 +147,14 @@ func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 
 // RequestPreVote implements [raft.WithPreVote].
 func (t raftTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.call(message{kind: preVote}, id, func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	return t.call(message{kind: preVote}, id, func() error {
+		sent := time.Now()
+		err := t.NetworkTransport.RequestPreVote(id, target, args, resp)
+		if err == nil && !resp.Granted {
+			t.process.deniedPreVote(string(id), args, sent)
+		}
+		return err
+	})
 }
 
 // RequestVote implements [raft.Transport].

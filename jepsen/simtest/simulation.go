@@ -2,21 +2,19 @@ package simtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
-	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -30,34 +28,56 @@ type Options struct {
 	Duration time.Duration
 	// Faults restricts the run to the faults of these names, and shortens the pauses between them.
 	Faults []string
+	// NoScripts omits the faults that were written for a known bug of Raft.
+	NoScripts bool
+	// DrawSettings lets the seed draw the [Settings], which include a subset of the faults.
+	DrawSettings bool
+	// Dir receives the history and the trace, and with Events also every hashed event.
+	Dir    string
+	Events bool
+}
+
+// Host is what a run needs from its process.
+type Host struct {
+	// DataDir is an empty directory for the nodes' files.
+	DataDir string
+	// SetYields is runtime.SetSimulationYields, or does nothing in a build without the runtime overlay.
+	SetYields func(yieldOneIn, sleepOneIn, maxSleepNs uint64)
+	// Progress is called regularly with the simulated time so far.
+	Progress func(time.Duration)
 }
 
 // Result is the outcome of a run.
 type Result struct {
-	// Violations is empty if all checks passed. A run stops soon after the first one.
-	Violations []string
-	// Counts says how often things happened, such as "jobs" and "faults".
+	// Verdicts has those of the history's checkers. The trace has their violations, and all others.
+	Verdicts check.Verdicts
+	// Counts says how often each of the [Situations] occurred.
 	Counts map[string]int
-	// Trace has the faults and the log lines of the nodes.
-	Trace string
 }
 
 // simulation is the state of a run.
 type simulation struct {
 	Options
-	dir        string
+	Host
+	settings   Settings
 	network    *simnet.Network
 	messages   interceptors
 	invariants invariants
-	trace      trace
+	trace      *trace
 	recorder   *history.Recorder
 	jobs       *ledger
+	workflows  *workflowLoad
+	orders     *orders
+	// processes has the latest *process of each node ID.
+	processes sync.Map
 	// ctx is canceled at the first violation, or at the end of the run.
 	ctx        context.Context
 	cancel     context.CancelFunc
 	background sync.WaitGroup
 	// faulty is set from the beginning of a fault until the cluster has recovered.
 	faulty atomic.Bool
+	// clocksWrong is set while a clock may justify an alarm, and changingMembers while a node is replaced.
+	clocksWrong, changingMembers atomic.Bool
 
 	// Only the goroutine that injects faults uses these.
 	random                     *rand.Rand
@@ -68,87 +88,59 @@ type simulation struct {
 	lastWrite                  int
 	// spareLeader is set while faults must not depose the leader.
 	spareLeader bool
+	// clockLead is the furthest that the clocks of a majority may have been ahead.
+	clockLead time.Duration
+	// sleepOneIn is not 0 while goroutines sleep at locks and channels.
+	sleepOneIn uint64
 
 	mu     sync.Mutex
 	result Result
 }
 
-// Run performs one run.
-func Run(t *testing.T, options Options) Result {
-	s := &simulation{
-		Options: options, random: rand.New(rand.NewPCG(options.Seed, 0)), result: Result{Counts: make(map[string]int)},
-		invariants: invariants{leaders: make(map[uint64]string), installs: make(map[installation]int)},
-	}
-	dir, err := os.MkdirTemp("", "simulation-")
+// Run performs one run, which stops soon after its first violation. The caller must be in a bubble of
+// package simtime, and no other run may be in progress in the process.
+func Run(options Options, host Host) (Result, error) {
+	trace, err := newTrace(options)
 	if err != nil {
-		t.Fatal(err)
+		return Result{}, err
 	}
-	defer os.RemoveAll(dir)
-	s.dir = dir
-	inBubble(t, func() {
-		// abort exits this goroutine.
-		var main sync.WaitGroup
-		main.Go(s.run)
-		main.Wait()
-	})
-	result := s.result
-	result.Trace = s.trace.String()
-	// Goroutines that Raft has leaked would retain the whole run.
-	*s = simulation{}
-	return result
-}
-
-// frozenAfter is the real time after which a simulated clock that has not advanced is reported.
-const frozenAfter = 3 * time.Minute
-
-// inBubble calls f in simulated time.
-func inBubble(t *testing.T, f func()) {
-	var seconds atomic.Int64
-	finished := make(chan struct{})
-	defer close(finished)
-	go watchClock(&seconds, finished)
-
-	simtime.Test(t, func(t *testing.T) {
-		go func() {
-			for retry.Sleep(t.Context(), time.Second) {
-				seconds.Add(1)
-			}
-		}()
-		f()
-		// Let the timeouts of abandoned calls expire.
-		time.Sleep(5 * time.Minute)
-	})
-}
-
-// watchClock runs outside the bubble, and panics with all stacks if simulated time stops.
-func watchClock(seconds *atomic.Int64, finished <-chan struct{}) {
-	for {
-		before := seconds.Load()
-		select {
-		case <-finished:
-			return
-		case <-time.After(frozenAfter):
-		}
-		if seconds.Load() == before {
-			debug.SetTraceback("all")
-			panic("simulated time has stopped: look for a goroutine that spins, or waits for a sync.Mutex")
-		}
+	s := &simulation{
+		Options: options, Host: host, settings: options.Settings(), trace: trace, network: simnet.New(),
+		random: rand.New(rand.NewPCG(options.Seed, 0)), result: Result{Counts: make(map[string]int)}, invariants: newInvariants(),
 	}
+	s.recorder, err = history.NewRecorder(filepath.Join(s.Dir, history.File))
+	if err != nil {
+		return Result{}, errors.Join(err, trace.close())
+	}
+	s.network.OnWrite = trace.wrote
+	simhook.Applying = s.applying
+	simhook.Root = host.DataDir
+	simhook.Hostname = func() (string, error) { return "simulation", nil }
+	s.setSleeps(0)
+
+	// abort exits this goroutine.
+	var main sync.WaitGroup
+	main.Go(s.run)
+	main.Wait()
+	// Let the timeouts of abandoned calls expire.
+	time.Sleep(5 * time.Minute)
+	return s.result, trace.close()
 }
 
 // run is the main goroutine of a run.
 func (s *simulation) run() {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.network, s.trace.began = simnet.New(), time.Now()
 	defer s.shutDown()
-	recorder, err := history.NewRecorder(filepath.Join(s.dir, history.File))
-	s.must(err)
-	s.recorder, s.jobs = recorder, newLedger(s)
 	defer s.checkHistory()
+	s.trace.printf("settings: %+v", s.settings)
+	s.background.Go(s.reportProgress)
 
 	s.bootstrap()
-	s.operator = workload.NewClient("operator", s.dial(s.network.Attach(operatorHost), impatient...), recorder)
+	s.operator = workload.NewClient("operator", s.dial(s.network.Attach(operatorHost), impatient...), s.recorder)
 	s.awaitRecovery("the start")
+	s.jobs = newLedger(s)
+	s.workflows = newWorkflowLoad(s)
+	s.orders = newOrders(s.workflows)
 	load, stop := context.WithTimeout(s.ctx, s.Duration)
 	defer stop()
 	var clients sync.WaitGroup
@@ -159,8 +151,18 @@ func (s *simulation) run() {
 	clients.Wait()
 
 	s.jobs.checkEnd()
-	s.must(workload.ReadBack(s.ctx, s.operator, recorder.Processes()))
+	s.workflows.finish()
+	s.must(workload.ReadBack(s.ctx, s.operator, s.recorder.Processes()))
 	s.compareReplicas()
+}
+
+// reportProgress also saves what a report needs after a panic.
+func (s *simulation) reportProgress() {
+	for retry.Sleep(s.ctx, 10*time.Second) {
+		s.trace.printHash()
+		_ = s.recorder.Flush() // Close returns the error too
+		s.Progress(time.Since(s.trace.began))
+	}
 }
 
 // compareReplicas has every member hash its state at the same log index.
@@ -192,21 +194,22 @@ func (s *simulation) checkHistory() {
 	s.cancel()
 	h, err := s.recorder.Close()
 	if err != nil {
-		s.violated("the history is incomplete: %v", err)
+		s.trace.violation(fmt.Sprint("the history is incomplete: ", err))
 	}
 	if !complete {
 		return
 	}
-	s.add("recorded calls", len(h.Ops))
+	s.countHistory(h)
 	// Porcupine's timeout is in simulated time, which does not pass while it searches.
 	verdicts := check.Judge(h, check.Options{Nodes: voters, Complete: true, Porcupine: time.Minute})
 	// The model needs the call behind every revision, and the workers' calls are not recorded.
 	verdicts = slices.DeleteFunc(verdicts, func(v check.Verdict) bool { return v.Checker == "model" })
+	s.result.Verdicts = verdicts
 	for _, v := range verdicts.Violations() {
-		s.report(fmt.Sprintf("not true that %s: %s", v.Sentence, v.Detail))
+		s.trace.violation(fmt.Sprintf("not true that %s: %s", v.Sentence, v.Detail))
 	}
 	for _, text := range verdicts.Undecided() {
-		s.report("a checker is undecided: " + text)
+		s.trace.violation("a checker is undecided: " + text)
 	}
 }
 
@@ -216,21 +219,17 @@ func (s *simulation) shutDown() {
 		s.crash(m)
 	}
 	s.background.Wait()
+	if s.workflows != nil {
+		_ = s.workflows.db.Close() // the file is about to be deleted
+	}
 }
 
 // violated reports a violation and ends the run. It ignores what happens after the end.
 func (s *simulation) violated(format string, args ...any) {
 	if s.ctx.Err() == nil {
-		s.report(fmt.Sprintf(format, args...))
+		s.trace.violation(fmt.Sprintf(format, args...))
 		s.cancel()
 	}
-}
-
-func (s *simulation) report(violation string) {
-	s.trace.printf("VIOLATION: %s", violation)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.result.Violations = append(s.result.Violations, violation)
 }
 
 // abort is like violated, but also exits the main goroutine, which must be the caller.
@@ -270,6 +269,8 @@ func (s *simulation) await(limit time.Duration, done func() bool) bool {
 func between(random *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(random.Int64N(int64(most-least)))
 }
+
+func choose[T any](random *rand.Rand, items ...T) T { return items[random.IntN(len(items))] }
 
 func isClosed(c <-chan struct{}) bool {
 	select {

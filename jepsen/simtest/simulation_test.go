@@ -5,26 +5,30 @@
 package simtest
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 )
 
+var optionsFlag = flag.String("simulation.options", "", "the options of the run as JSON, from `jepsen simulate` (default an hour of all faults)")
+
+// A build with the runtime overlay replaces these.
 var (
-	seedFlag     = flag.Uint64("simulation.seed", 0, "seed of the first run (default random)")
-	runsFlag     = flag.Int("simulation.runs", 1, "number of runs, with consecutive seeds")
-	durationFlag = flag.Duration("simulation.duration", time.Hour, "simulated time of each run")
-	faultsFlag   = flag.String("simulation.faults", "", "comma-separated names of the faults to inject (default all)")
+	startScheduler func(seed uint64, collectEveryNs int64)
+	setYields      = func(_, _, _ uint64) {}
 )
 
 func TestMain(m *testing.M) {
@@ -36,59 +40,75 @@ func TestMain(m *testing.M) {
 	os.Exit(paralleltest.Main(m))
 }
 
+// TestRun is also the process of each run of `jepsen simulate`, because only a test can have a bubble.
 func TestRun(t *testing.T) {
-	options := Options{Seed: *seedFlag, Duration: *durationFlag, Faults: strings.FieldsFunc(*faultsFlag, func(r rune) bool { return r == ',' })}
-	if options.Seed == 0 {
-		options.Seed = 1 + rand.Uint64N(1e9)
+	options := Options{Seed: 1 + rand.Uint64N(1e9), Duration: time.Hour}
+	host := Host{DataDir: t.TempDir(), SetYields: setYields, Progress: func(time.Duration) {}}
+	var err error
+	if *optionsFlag == "" {
+		options.Dir, err = os.MkdirTemp(traceDir, "simulation-")
+	} else {
+		err = json.Unmarshal([]byte(*optionsFlag), &options)
+		host.Progress = func(at time.Duration) { fmt.Println(at) }
 	}
-	total := make(map[string]int)
-	for range *runsFlag {
-		// A panic in a node would discard the test's log.
-		fmt.Println("seed", options.Seed)
-		result := Run(t, options)
-		for what, n := range result.Counts {
-			total[what] += n
-		}
-		t.Logf("seed %d: %d jobs, %d faults", options.Seed, result.Counts["jobs"], result.Counts["faults"])
-		if len(result.Violations) > 0 {
-			t.Errorf("seed %d: VIOLATION: %s\n%s", options.Seed, strings.Join(result.Violations, "\n"), saveTrace(t, result.Trace))
-		} else if options.Duration >= time.Hour && len(options.Faults) == 0 {
-			checkCoverage(t, result.Counts)
-		}
-		options.Seed++
+	mustSucceed(t, err)
+	// A panic in a node would discard the test's log.
+	fmt.Println("seed", options.Seed, "in", options.Dir)
+	if startScheduler != nil {
+		makeRepeatable(t, options.Seed, &host)
 	}
-	for _, what := range slices.Sorted(maps.Keys(total)) {
-		t.Logf("%7d %s", total[what], what)
+	var result Result
+	simtime.Test(t, func(*testing.T) { result, err = Run(options, host) })
+	mustSucceed(t, err)
+	text, err := json.Marshal(result)
+	mustSucceed(t, err)
+	mustSucceed(t, os.WriteFile(filepath.Join(options.Dir, ResultFile), text, 0o640))
+
+	trace, err := ReadTrace(options.Dir)
+	mustSucceed(t, err)
+	if len(trace.Violations) > 0 {
+		t.Fatalf("the trace leads to a violation:\n%s", strings.Join(trace.Tail, "\n"))
+	}
+	if *optionsFlag == "" {
+		checkCoverage(t, result.Counts)
+		mustSucceed(t, os.RemoveAll(options.Dir))
+	}
+}
+
+// makeRepeatable replaces what would differ between two processes.
+func makeRepeatable(t *testing.T, seed uint64, host *Host) {
+	// Paths occur in log lines and messages.
+	t.Chdir(host.DataDir)
+	host.DataDir = "/proc/self/cwd"
+	booted := time.Now()
+	bootclock.Now = func() time.Duration { return time.Since(booted) }
+	cryptotest.SetGlobalRandom(t, seed)
+	// A collection empties the pools, so the time of the last one must not be left to chance.
+	debug.SetGCPercent(-1)
+	runtime.GC()
+	runtime.GC()
+	startScheduler(seed, int64(time.Minute))
+}
+
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
 // checkCoverage fails if a full run has not exercised what it is meant to.
 func checkCoverage(t *testing.T, counts map[string]int) {
 	least := map[string]int{
-		"jobs": 900, "faults": 100, "recorded calls": 1000, "leader changes": 10, "snapshots": 10, "snapshot transfers": 1,
-		"jobs deleted by retention": 100, "steps resumed under another lease": 1,
+		"job": 900, "fault": 100, "recorded-call": 1000, "new-leader": 10, "snapshot": 10, "snapshot-sent": 1,
+		"job-expired": 100, "step-rerun": 1,
+		"workflow-completed": 10, "received-signal": 1, "received-child": 1, "received-sql": 1, "approval-race": 1, "budget-exhausted": 1,
 	}
 	for what, n := range least {
 		if counts[what] < n {
 			t.Errorf("the run had %d %s, want at least %d", counts[what], what, n)
 		}
 	}
-}
-
-// saveTrace writes a trace to a file that outlives the test. It returns the path, and the lines that
-// led to the first violation.
-func saveTrace(t *testing.T, trace string) string {
-	file, err := os.CreateTemp(traceDir, "simulation-*.log")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	if _, err := file.WriteString(trace); err != nil {
-		t.Fatal(err)
-	}
-	before, _, _ := strings.Cut(trace, "VIOLATION")
-	lines := strings.Split(before, "\n")
-	return fmt.Sprintf("the trace is in %s, and ends:\n%s", file.Name(), strings.Join(lines[max(0, len(lines)-40):], "\n"))
 }
 
 // traceDir is read before TestMain replaces the temporary directory with one that it deletes.

@@ -20,8 +20,6 @@ const (
 	scheduleName = "tick"
 	tickInterval = 30 * time.Second
 	signalName   = "go"
-	// leaseTTL is shorter than many faults.
-	leaseTTL = 10 * time.Second
 )
 
 // plan is the input of a job, and says what its handler does between its first and its last step.
@@ -41,7 +39,7 @@ func drawPlan(random *rand.Rand) plan {
 	p := plan{StepTime: between(random, 0, 50*time.Millisecond), Flaky: random.IntN(10) == 0}
 	switch random.IntN(12) {
 	case 0, 1:
-		p.StepTime = between(random, time.Second, 2*leaseTTL)
+		p.StepTime = between(random, time.Second, 20*time.Second)
 	case 2:
 		p.Timer = between(random, time.Second, 2*time.Minute)
 	case 3:
@@ -69,8 +67,15 @@ func (s *simulation) startWorker(w *worker) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	endpoint, stopped := s.network.Attach(w.host), make(chan struct{})
 	w.endpoint, w.shutDown, w.stopped = endpoint, cancel, stopped
-	started := work.NewWorker(s.dial(endpoint), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(5*time.Second),
-		work.WithSweepInterval(time.Minute), work.WithWorkerID(w.host.String()), work.WithLogger(slog.New(slog.DiscardHandler)))
+	options := []work.WorkerOption{
+		work.WithLeaseTTL(s.settings.LeaseTTL), work.WithConcurrency(s.settings.WorkerSlots), work.WithDrainTimeout(5 * time.Second),
+		work.WithSweepInterval(time.Minute), work.WithWorkerID(w.host.String()), work.WithLogger(slog.New(slog.DiscardHandler)),
+	}
+	if !s.settings.Prefetch {
+		options = append(options, work.WithoutPrefetch())
+	}
+	started := s.workflows.newWorker(w.host.String(), s.dial(endpoint), options)
+	s.orders.handleOn(started)
 	work.Handle(started, jobKind, s.jobs.handle)
 	work.Schedule(started, scheduleName, "@every "+tickInterval.String(), jobKind, plan{})
 	s.background.Go(func() {

@@ -15,7 +15,7 @@ import (
 
 // Edit replaces text that occurs exactly once in a file. An empty Old creates the file.
 type Edit struct {
-	// File is a slash-separated path relative to the module root.
+	// File is a slash-separated path relative to the module root, or an absolute path.
 	File     string
 	Old, New string
 }
@@ -36,6 +36,9 @@ func Overlay(dir string, edits []Edit) (flag string, err error) {
 	overlay.Replace = make(map[string]string)
 	for _, edit := range edits {
 		source, edited := filepath.Join(root, edit.File), filepath.Join(dir, edit.File)
+		if filepath.IsAbs(edit.File) {
+			source = edit.File
+		}
 		from := source
 		if overlay.Replace[source] != "" {
 			from = edited

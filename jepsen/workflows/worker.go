@@ -10,14 +10,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/workflowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/work"
-	"github.com/holdfast-registry/holdfast/work/worksql"
 )
 
 var (
@@ -27,8 +25,8 @@ var (
 
 // world implements [workflowtest.World] for one run of the workflow's function.
 type world struct {
-	process    *process
-	pool       *pgxpool.Pool
+	process    *Process
+	database   Database
 	run        *work.Run
 	startToken uint64
 	// mayBeRehearsal holds events back. Nothing follows those of a rehearsal, so they are never reported.
@@ -42,7 +40,7 @@ type world struct {
 // startsKey is the context key of a counter: the runs of the workflow's function in one attempt.
 type startsKey struct{}
 
-func (p *process) work(ctx context.Context) error {
+func (p *Process) work(ctx context.Context) error {
 	leaseTTL, err := time.ParseDuration(os.Getenv("LEASE_TTL_MS") + "ms")
 	if err != nil {
 		return err
@@ -51,22 +49,28 @@ func (p *process) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	worker := p.NewWorker(viaPgx(pool), os.Getenv("KEEP_IN_MEMORY") == "true",
+		work.WithConcurrency(10), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(200*time.Millisecond))
+	return worker.Run(ctx)
+}
+
+// NewWorker returns a worker for the workflows, but not for their children. keeps selects [work.KeepInMemory].
+func (p *Process) NewWorker(database Database, keeps bool, workerOptions ...work.WorkerOption) *work.Worker {
 	begin := func(ctx context.Context, _ *work.Run, next func(context.Context) error) error {
 		return next(context.WithValue(ctx, startsKey{}, new(int)))
 	}
 	var options []work.HandlerOption
-	keeps := os.Getenv("KEEP_IN_MEMORY") == "true"
 	if keeps {
 		options = append(options, work.KeepInMemory())
 	}
-	worker := work.NewWorker(p.cluster, work.WithConcurrency(10), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(200*time.Millisecond), work.WithMiddleware(begin))
-	work.HandleWorkflow(worker, kind, func(ctx context.Context, run *work.Run, seed uint64) ([]int64, error) {
+	worker := work.NewWorker(p.Cluster, append(workerOptions, work.WithMiddleware(begin))...)
+	work.HandleWorkflow(worker, Kind, func(ctx context.Context, run *work.Run, seed uint64) ([]int64, error) {
 		starts := ctx.Value(startsKey{}).(*int)
 		*starts++
 		// An attempt's first start is never a rehearsal, unless it has resumed a workflow from memory.
 		isReal := *starts == 1 && !keeps
 		w := &world{
-			process: p, pool: pool, run: run, startToken: run.Lease().Fence().FencingToken,
+			process: p, database: database, run: run, startToken: run.Lease().Fence().FencingToken,
 			mayBeRehearsal: func() bool { return !isReal && run.Replaying(ctx) },
 			rejected:       make(map[workflowtest.Call]bool),
 		}
@@ -78,7 +82,7 @@ func (p *process) work(ctx context.Context) error {
 		}
 		return programOf(seed).Run(ctx, run, w)
 	}, options...)
-	return worker.Run(ctx)
+	return worker
 }
 
 // prelude lets a program run in a workflow that was resumed from memory. Few programs are suspended
@@ -95,7 +99,7 @@ func prelude(ctx context.Context, run *work.Run) error {
 func (w *world) report(report history.Report) {
 	report.Job, report.Token = w.run.ID(), w.run.Lease().Fence().FencingToken
 	report.StartToken = w.startToken
-	w.process.report(report)
+	w.process.Report(report)
 }
 
 func (w *world) Observe(event workflowtest.Event) {
@@ -129,16 +133,16 @@ func (w *world) Act(ctx context.Context, call workflowtest.Call) (int64, error) 
 }
 
 func (w *world) SQLStep(ctx context.Context, name string, call workflowtest.Call, opts []work.StepOption) (int64, error) {
-	return worksql.DoPgx(ctx, w.run, name, w.pool, func(ctx context.Context, tx pgx.Tx) (int64, error) { return w.act(ctx, call, tx) }, opts...)
+	return w.database(ctx, w.run, name, func(ctx context.Context, insert inserter) (int64, error) { return w.act(ctx, call, insert) }, opts)
 }
 
-func (w *world) act(ctx context.Context, call workflowtest.Call, tx pgx.Tx) (int64, error) {
+func (w *world) act(ctx context.Context, call workflowtest.Call, insert inserter) (int64, error) {
 	w.reportEvents()
 	value := newValue()
 	text := fmt.Sprint(value)
 	w.report(history.Report{Type: history.ReportExecuted, Kind: call.Kind, Call: call.Path, Value: history.Digest(text), Key: work.IdempotencyKey(ctx)})
-	if tx != nil {
-		if _, err := tx.Exec(ctx, "INSERT INTO effects VALUES ($1, $2, $3)", w.run.ID(), call.Path, text); err != nil {
+	if insert != nil {
+		if err := insert(w.run.ID(), call.Path, text); err != nil {
 			return 0, err
 		}
 	}

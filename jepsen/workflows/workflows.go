@@ -18,12 +18,14 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-const kind = "generated-go"
+// Kind is that of the workflows' jobs.
+const Kind = "generated-go"
 
-type process struct {
-	cluster *client.Client
-	mu      sync.Mutex
-	out     *json.Encoder
+// Process is a worker or a client. The simulation runs several in one address space.
+type Process struct {
+	Cluster *client.Client
+	// Report must be safe for concurrent use.
+	Report func(history.Report)
 }
 
 // Run acts as a worker or a client until ctx is done.
@@ -34,8 +36,8 @@ func Run(ctx context.Context, role string, in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer cluster.Close()
-	p := &process{cluster: cluster, out: json.NewEncoder(out)}
-	p.report(history.Report{Type: history.ReportReady})
+	p := &Process{Cluster: cluster, Report: reportTo(out)}
+	p.Report(history.Report{Type: history.ReportReady})
 	switch role {
 	case "worker":
 		return p.work(ctx)
@@ -47,10 +49,13 @@ func Run(ctx context.Context, role string, in io.Reader, out io.Writer) error {
 	return fmt.Errorf("unknown role %q: choose worker or client", role)
 }
 
-func (p *process) report(report history.Report) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_ = p.out.Encode(report) // fails only if the harness has exited
+func reportTo(out io.Writer) func(history.Report) {
+	var mu sync.Mutex
+	return func(report history.Report) {
+		mu.Lock()
+		defer mu.Unlock()
+		_ = json.NewEncoder(out).Encode(report) // fails only if the harness has exited
+	}
 }
 
 func programOf(seed uint64) workflowtest.Program { return workflowtest.Generate(seed, 3) }

@@ -4,6 +4,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -103,6 +104,8 @@ type Config struct {
 	// WrapLogStore and WrapTransport may wrap Raft's log store and transport, to inject faults.
 	WrapLogStore  func(raft.LogStore) raft.LogStore
 	WrapTransport func(*raft.NetworkTransport) raft.Transport
+	// Clock, if set, replaces the system's clock, to inject faults.
+	Clock cluster.Clock
 	// BreakKit is the URL of a `holdfast break` run, which receives call reports and controls the
 	// clock.
 	BreakKit string
@@ -219,7 +222,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		Transport: rpc, Peers: n.peers, Timing: config.Timing, Limits: config.Limits,
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
-		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: breakKit(config.BreakKit).clock(),
+		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: cmp.Or(config.Clock, breakKit(config.BreakKit).clock()),
 		StreamRetention: config.StreamRetention, TimeSkipping: config.TimeSkipping,
 	})
 	if err != nil {

@@ -137,6 +137,9 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.err != nil {
 		return 0, c.err
 	}
+	if observe := c.owner.network.OnWrite; observe != nil {
+		observe(c.link, p)
+	}
 	if len(p) > 0 {
 		c.peer.receive(segment{data: bytes.Clone(p)})
 	}

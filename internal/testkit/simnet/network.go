@@ -16,6 +16,9 @@ import (
 // Network connects hosts in memory. Like TCP, a connection delivers its bytes in order or breaks,
 // and holds them back while its link is cut.
 type Network struct {
+	// OnWrite, if set before the first connection, sees every write.
+	OnWrite func(link Link, data []byte)
+
 	mu        sync.Mutex
 	listeners map[netip.Addr]*Endpoint
 	conns     map[*conn]struct{}

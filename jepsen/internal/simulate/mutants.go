@@ -1,18 +1,9 @@
-//go:build slow && !race
-
-package simtest
+package simulate
 
 import (
-	"flag"
-	"fmt"
-	"os"
-	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"testing"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
@@ -97,48 +88,37 @@ var mutants = []mutant{
 	},
 }
 
-var mutantTimeFlag = flag.Duration("simulation.mutant-time", 30*time.Minute, "simulated time in which each mutant must be caught")
-
-// TestRun_CatchesMutants builds this test once with all mutants, and enables one in each run.
-func TestRun_CatchesMutants(t *testing.T) {
-	binary := buildMutants(t)
+// MutantNames returns the names of the mutants.
+func MutantNames() (names []string) {
 	for _, m := range mutants {
-		t.Run(m.name, func(t *testing.T) {
-			run := exec.CommandContext(t.Context(), binary, "-test.run=^TestRun$", "-simulation.faults="+m.fault,
-				fmt.Sprint("-simulation.seed=", *seedFlag), fmt.Sprint("-simulation.duration=", *mutantTimeFlag))
-			run.Env = append(os.Environ(), "REMOVED_WORKAROUND="+m.name, "TMPDIR="+t.TempDir())
-			output, err := run.CombinedOutput()
-			found := regexp.MustCompile(`(?m)^.*(VIOLATION|panic):.*$`).Find(output)
-			if err == nil || !regexp.MustCompile(m.symptom).Match(found) {
-				t.Fatalf("want a violation that matches %q, got:\n%s", m.symptom, output)
-			}
-			t.Logf("%s", found)
-		})
+		names = append(names, m.name)
 	}
+	return names
 }
 
-func buildMutants(t *testing.T) (binary string) {
-	var edits []variant.Edit
+// Shows reports whether the run's first violation is the symptom of a mutant.
+func (o Outcome) Shows(mutantName string) bool {
+	return len(o.Violations) > 0 && slices.ContainsFunc(mutants, func(m mutant) bool {
+		return m.name == mutantName && regexp.MustCompile(m.symptom).MatchString(o.Violations[0].Detail)
+	})
+}
+
+// mutantVariable is the environment variable that enables a mutant, so that one build serves all of them.
+const mutantVariable = "REMOVED_WORKAROUND"
+
+func mutantEdits() (edits []variant.Edit) {
 	for _, m := range mutants {
 		for _, edit := range m.edits {
 			dir := path.Dir(edit.File)
 			toggle := variant.Edit{File: dir + "/removed.go", New: "package " + path.Base(dir) + `
 				import "os"
-				func removed(name string) bool { return os.Getenv("REMOVED_WORKAROUND") == name }`}
+				var removedWorkaround = os.Getenv("` + mutantVariable + `")
+				func removed(name string) bool { return name == removedWorkaround }`}
 			if !slices.Contains(edits, toggle) {
 				edits = append(edits, toggle)
 			}
 			edits = append(edits, edit)
 		}
 	}
-	dir := t.TempDir()
-	overlay, err := variant.Overlay(filepath.Join(dir, "overlay"), edits)
-	if err != nil {
-		t.Fatal(err)
-	}
-	binary = filepath.Join(dir, "mutants.test")
-	if output, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=slow", "-vet=off", "-o", binary, overlay, ".").CombinedOutput(); err != nil {
-		t.Fatalf("build the mutants: %v\n%s", err, output)
-	}
-	return binary
+	return edits
 }

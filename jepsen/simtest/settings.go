@@ -1,0 +1,78 @@
+package simtest
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// Settings configure the nodes, the workers and the faults of a run.
+type Settings struct {
+	// Commit is longer than Raft's default, whose idle messages would take most of the CPU time.
+	Heartbeat, Commit time.Duration
+	SnapshotEntries   uint64
+	SnapshotInterval  time.Duration
+	TrailingLogs      int
+	StateQuota        uint64
+
+	LeaseTTL    time.Duration
+	WorkerSlots int
+	// StepSlots is the concurrency limit of the workflows' limited steps.
+	StepSlots uint64
+	Prefetch  bool
+
+	// One in YieldOneIn operations on locks and channels lets other goroutines run first. 0 means none.
+	YieldOneIn uint64
+	// FaultInterval is the mean time from one fault to the next, unless the faults take longer.
+	FaultInterval time.Duration
+	Faults        []string
+}
+
+// Settings returns the settings of the run.
+func (o Options) Settings() Settings {
+	general, scripts := FaultNames()
+	s := Settings{
+		Heartbeat: time.Second, Commit: time.Second, SnapshotEntries: 512, SnapshotInterval: 5 * time.Second, TrailingLogs: 64, StateQuota: 1 << 30,
+		LeaseTTL: 10 * time.Second, WorkerSlots: 10, StepSlots: 3, Prefetch: true,
+		YieldOneIn: 30, FaultInterval: 30 * time.Second, Faults: general,
+	}
+	if !o.NoScripts {
+		s.Faults = slices.Concat(general, scripts)
+	}
+	if o.DrawSettings {
+		s.draw(rand.New(rand.NewPCG(o.Seed, 100)))
+	}
+	if len(o.Faults) > 0 {
+		s.Faults, s.FaultInterval = o.Faults, 0
+	}
+	return s
+}
+
+// draw prefers small limits, which a run reaches often. `holdfast serve` accepts all of them.
+func (s *Settings) draw(random *rand.Rand) {
+	s.Heartbeat = choose(random, 500*time.Millisecond, time.Second, time.Second, 2*time.Second)
+	s.Commit = choose(random, 250*time.Millisecond, time.Second)
+	s.SnapshotEntries = choose[uint64](random, 128, 512, 4096)
+	s.SnapshotInterval = choose(random, time.Second, 5*time.Second)
+	s.TrailingLogs = choose(random, 64, 64, 200)
+	s.LeaseTTL = choose(random, 3*time.Second, 10*time.Second, 30*time.Second)
+	s.WorkerSlots = choose(random, 2, 4, 16)
+	s.StepSlots = choose[uint64](random, 1, 3)
+	s.Prefetch = choose(random, false, true)
+	s.YieldOneIn = choose[uint64](random, 0, 5, 30, 200)
+	s.FaultInterval = choose(random, 15*time.Second, 30*time.Second)
+
+	// One fault can hide the effects of another: a crash, for example, frees a node that is stuck.
+	random.Shuffle(len(s.Faults), func(i, j int) { s.Faults[i], s.Faults[j] = s.Faults[j], s.Faults[i] })
+	s.Faults = s.Faults[:len(s.Faults)/choose(random, 1, 2, 2, 4)]
+	// Storms differ from each other more than other faults do, so most runs have more of them.
+	s.Faults = append(s.Faults, slices.Repeat([]string{"storm"}, len(s.Faults)*random.IntN(4)/4)...)
+	slices.Sort(s.Faults)
+}
+
+func (s Settings) leaderLease() time.Duration { return s.Heartbeat / 2 }
+
+func (s Settings) withDefaultCommit() Settings {
+	s.Commit = 0
+	return s
+}

@@ -1,0 +1,79 @@
+package simtest
+
+import (
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// situations has the name of each situation, and what is counted. A run without violations says nothing
+// about a situation that did not occur.
+var situations = [][2]string{
+	{"job", "plain jobs that completed"},
+	{"fault", "faults, where a storm counts as one"},
+	{"recorded-call", "calls that the history's checkers read"},
+	{"unknown-outcome", "recorded writes whose outcome stayed unknown"},
+	{"fenced-write", "writes that were rejected because their lease had a new owner"},
+	{"new-leader", "terms that had a leader"},
+	{"snapshot", "snapshots that were written"},
+	{"snapshot-sent", "snapshots that a follower received"},
+	{"torn-append", "appends of which a crash left only some parts"},
+	{"watchdog-exit", "leaders that exited because Raft was stuck"},
+	{"clock-alarm", "alarms about a clock that had jumped"},
+	{"state-full", "calls that a full state rejected"},
+	{"job-expired", "jobs that retention deleted"},
+	{"step-rerun", "steps of plain jobs that ran again under another lease"},
+	{"workflow-completed", "generated workflows that completed"},
+	{"workflow-failed", "generated workflows that failed"},
+	{"workflow-cancelled", "generated workflows that were canceled"},
+	{"workflow-repaired", "generated workflows that completed after a continue"},
+	{"workflow-resumed", "attempts that resumed a workflow from memory"},
+	{"received-signal", "signals that a workflow received"},
+	{"received-question", "answers that a generated workflow received"},
+	{"received-child", "results of children that a workflow received"},
+	{"received-sql", "SQL steps that committed"},
+	{"received-once", "at-most-once steps that succeeded"},
+	{"received-limited", "steps that succeeded under a concurrency limit"},
+	{"received-cleanup", "cleanups that ran to their end"},
+	{"approval-race", "approvals that two callers answered at once"},
+	{"budget-raised", "exhausted budgets that were raised while their job waited"},
+	{"budget-exhausted", "jobs that exhausted their budget, had a failure job, and were continued"},
+	{"handler-rejects", "continues that an open failure handler prevented"},
+}
+
+// Situations returns every situation with its count.
+func Situations(counts map[string]int) (all coverage.Counts) {
+	for _, s := range situations {
+		situation := coverage.Situation{Name: s[0], Counted: s[1], Flags: "--time 1h --runs 10"}
+		all = append(all, coverage.Count{Situation: situation, Times: counts[situation.Name]})
+	}
+	return all
+}
+
+// countHistory counts the situations that the history shows.
+func (s *simulation) countHistory(h *history.History) {
+	s.add("recorded-call", len(h.Ops))
+	for _, op := range h.Ops {
+		if op.Outcome == history.Unknown && !history.IsRead(op.Call) {
+			s.count("unknown-outcome")
+		}
+		if op.Answer.Code == registry.CodeFenced {
+			s.count("fenced-write")
+		}
+	}
+	// Each replay reports the same events again.
+	distinct := make(map[[3]string]bool)
+	for _, r := range h.SDK.Reports {
+		if r.Type == history.ReportReceived {
+			distinct[[3]string{"received-" + r.Kind, r.Job, r.Call}] = true
+		}
+		if r.Resumed() {
+			distinct[[3]string{"workflow-resumed", r.Job, fmt.Sprint(r.Token)}] = true
+		}
+	}
+	for event := range distinct {
+		s.count(event[0])
+	}
+}
