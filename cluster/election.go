@@ -68,7 +68,7 @@ func (e *elections) watchLeader(announce func()) {
 func (e *elections) withoutSilentLeader(request any) any {
 	switch asked := request.(type) {
 	case *raft.RequestPreVoteRequest:
-		if e.raft.silence() >= e.config.Timing.LeaderLease {
+		if e.leaderIsSilent() {
 			// Raft grants a pre-vote to the node that it considers the leader.
 			leader, _ := e.raft.LeaderWithID()
 			free := *asked
@@ -76,7 +76,7 @@ func (e *elections) withoutSilentLeader(request any) any {
 			return &free
 		}
 	case *raft.RequestVoteRequest:
-		if e.raft.silence() >= e.config.Timing.LeaderLease {
+		if e.leaderIsSilent() {
 			// Raft grants a vote during a leadership transfer.
 			free := *asked
 			free.LeadershipTransfer = true
@@ -84,6 +84,12 @@ func (e *elections) withoutSilentLeader(request any) any {
 		}
 	}
 	return request
+}
+
+// leaderIsSilent also applies to a candidate: the target of a leadership transfer stays one when it hears
+// from another node that has won the same term.
+func (e *elections) leaderIsSilent() bool {
+	return e.raft.State() != raft.Leader && e.raft.sinceContact(e.raft.opened) >= e.config.Timing.LeaderLease
 }
 
 // standForElection makes Raft check for a silent leader immediately, which it does whenever its
