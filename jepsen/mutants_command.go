@@ -48,7 +48,7 @@ Mutants:
 	flags.Uint64Var(&options.Seed, "seed", 1, "seed `number` of the first run")
 	flags.BoolVar(&options.Control, "control", false, "run without mutations; any violation is a failure")
 	flags.BoolVar(&fast, "fast", false, "run the Go tests in and near the edited package instead of a cluster")
-	flags.BoolVar(&rules, "rules", false, "run the mutants of the rules of the journal and of permits, each with the test that must catch it")
+	flags.BoolVar(&rules, "rules", false, "run the mutants that need no cluster, each with the test that must catch it")
 	flags.BoolVar(&replay, "replay", false, "run the replay property test against the mutants of the replay's rules")
 	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules", "replay")
 	cmd.MarkFlagsMutuallyExclusive("quick", "rules", "replay")

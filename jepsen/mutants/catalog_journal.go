@@ -10,9 +10,11 @@ func rule(name, breaks, file, old, replacement, test string) Mutant {
 	return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
 }
 
-// Rules returns the mutants of the journal's rules (spec 9) and those of permits (spec 13). They misbehave
-// without any fault, so each names a test that catches it, instead of a run.
-func Rules() []Mutant { return slices.Concat(journalRules(), replayRules(), permitRules()) }
+// Rules returns the mutants of the journal's rules (spec 9), of permits (spec 13) and of single
+// guarantees. They misbehave without any fault, so each names a test that catches it, instead of a run.
+func Rules() []Mutant {
+	return slices.Concat(journalRules(), replayRules(), permitRules(), guaranteeRules())
+}
 
 func journalRules() []Mutant {
 	const replay, counted, plan = "internal/core/journal/step_replay.go", "internal/core/journal/deprecated_steps.go", "internal/core/journal/continue_failed_job.go"

@@ -36,6 +36,14 @@ var fastTests = map[string][]string{
 	"work/worksql":          {"work/worksql", "work/worksql/integration"},
 }
 
+// TestDir returns the directory of the test that CaughtBy names.
+func (m Mutant) TestDir() string {
+	if path.Dir(m.Edits[0].File) == "fsm" {
+		return "fsm"
+	}
+	return "work"
+}
+
 // Test runs the Go tests in and near the edited package against the mutant. It returns those that
 // failed or did not finish, as directory.TestName. A panic aborts the remaining tests of its
 // package.
@@ -48,11 +56,11 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 	packages := fastTests[path.Dir(m.Edits[0].File)]
 	var testFlags []string
 	switch {
-	case m.CaughtBy != "" && path.Dir(m.Edits[0].File) == "fsm":
-		arguments, packages = append(arguments, "-run=^"+m.CaughtBy+"$"), []string{"fsm"}
+	case m.CaughtBy != "" && m.TestDir() == "fsm":
+		arguments, packages = append(arguments, "-run=^"+m.CaughtBy+"$"), []string{m.TestDir()}
 		testFlags = []string{"-rapid.checks=1000", "-rapid.shrinktime=1ms", "-rapid.nofailfile"}
 	case m.CaughtBy != "":
-		arguments, packages = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{"work"}
+		arguments, packages = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{m.TestDir()}
 	}
 	for _, name := range packages {
 		arguments = append(arguments, module+name)
