@@ -131,6 +131,7 @@ var (
 	aSuccess    = registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}
 )
 
+// Covers G7.
 func TestRelease_OtherHandles(t *testing.T) {
 	withSharedOwner(t, "end before the release is sent", func(t *testing.T, s *sharedOwner) {
 		first, second := s.claim(), s.otherClient().claim()

@@ -70,6 +70,7 @@ func TestTheTimesOfALease(t *testing.T) {
 
 // TestEveryWriteCarriesTheFence holds the writes of a handle against those of
 // the registry.
+// Covers G2.
 func TestEveryWriteCarriesTheFence(t *testing.T) {
 	n := newLeaseNode(t)
 	l := n.claim(t)

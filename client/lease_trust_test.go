@@ -25,6 +25,7 @@ func mustBeLost(t *testing.T, err error, code registry.Code) *registry.Error {
 
 // TestTrustCountsFromBeforeTheFirstSending is A21: the ttl counts from before
 // the first sending of the request that was answered.
+// Covers G7.
 func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
 	slowtest.Mark(t)
 	const slow = 4 * time.Second
@@ -109,6 +110,7 @@ func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
 
 // TestALeaseThatIsNotRenewedEnds walks along the drawing of the package
 // comment.
+// Covers G7.
 func TestALeaseThatIsNotRenewedEnds(t *testing.T) {
 	t.Parallel()
 	n := newLeaseNode(t)
@@ -150,6 +152,7 @@ func TestALeaseThatIsNotRenewedEnds(t *testing.T) {
 
 // TestAPauseIsNoticedAtTheFirstStep: while nothing ran, no timer fired either;
 // only the boot clock went on.
+// Covers G7.
 func TestAPauseIsNoticedAtTheFirstStep(t *testing.T) {
 	t.Parallel()
 	const pause = time.Hour

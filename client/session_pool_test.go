@@ -58,6 +58,7 @@ func sameStamp(a, b *pb.SessionStamp) bool {
 	return a.GetId() == b.GetId() && a.GetSequence() == b.GetSequence()
 }
 
+// Covers G5.
 func TestEveryWriteIsStamped(t *testing.T) {
 	s := new(stamps)
 	node := newFakeNode(t, s.call)

@@ -10,6 +10,7 @@ import (
 // TestConformance holds one node, with raft and files but without a network, to
 // the whole contract. It runs in real time, because registrytest.Run has subtests. A stall cannot
 // depose the only voter.
+// Covers G3, G6, G8, G9.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)

@@ -199,6 +199,7 @@ func TestDiskFailure_UnwritableTermPreventsStart(t *testing.T) {
 
 // TestParallelAppend_ResponseWaitsForLeaderDisk stalls the leader's disk. The followers still
 // receive the entry, but it must not commit.
+// Covers G1.
 func TestParallelAppend_ResponseWaitsForLeaderDisk(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {

@@ -32,6 +32,7 @@ func (s *unevenStore) StoreLogs(logs []*raft.Log) error {
 
 // TestCommit_IsDurableOnMajority looks at the disks all the time, while
 // nodes are cut off, hand over, and cut their logs behind snapshots.
+// Covers G1.
 func TestCommit_IsDurableOnMajority(t *testing.T) {
 	slowtest.Mark(t)
 	simtime.Test(t, func(t *testing.T) {
@@ -131,4 +132,30 @@ func checkMajority(t *testing.T, c *testCluster, stores map[string]*unevenStore,
 	if have < 2 || !own {
 		t.Errorf("%s takes entry %d for committed: it is on %d disks, its own: %v", n.config.ID, committed, have, own)
 	}
+}
+
+// A rejection that was decided from the leader's memory alone could rest on a write that is later lost.
+// Covers G1.
+func TestCommit_RejectionNeedsAMajority(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, noRecords)
+		leader := c.leader()
+		mustRegister(t, leader, "p")
+		undeclared := registry.ProcessEventAppendRequest{EventType: "undeclared", Payload: registry.JSON("1")}
+
+		before := leader.raft.LastIndex()
+		_, err := leader.AppendEvent(t.Context(), "p", undeclared, nil)
+		if registry.CodeOf(err) != registry.CodeUndeclaredEvent {
+			t.Fatalf("with a majority: %v, want UndeclaredEvent", err)
+		}
+		if leader.raft.CommitIndex() <= before {
+			t.Error("the rejection was returned without a committed entry")
+		}
+
+		c.partition(leader.config.ID)
+		_, err = leader.AppendEvent(short(t), "p", undeclared, nil)
+		if err == nil || registry.CodeOf(err) == registry.CodeUndeclaredEvent {
+			t.Errorf("without a majority: %v, want neither success nor the rejection", err)
+		}
+	})
 }

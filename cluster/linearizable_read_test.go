@@ -31,6 +31,7 @@ func (h *heldVoter) answer(answer func() (uint64, error)) (uint64, error) {
 	return term, err
 }
 
+// Covers G4.
 func TestRead_EarlierResponseDoesNotConfirm(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
@@ -72,6 +73,7 @@ func TestRead_EarlierResponseDoesNotConfirm(t *testing.T) {
 	})
 }
 
+// Covers G4.
 func TestRead_NonVoterDoesNotConfirm(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
@@ -190,6 +192,7 @@ func (b *blockingStore) StoreLogs(logs []*raft.Log) error {
 	return b.LogStore.StoreLogs(logs)
 }
 
+// Covers G4.
 func TestRead_BlockedLeaderServesNothingStale(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		stores := make(map[string]*blockingStore)

@@ -126,6 +126,7 @@ func TestInstallSnapshot_LaggingFollowerCatchesUp(t *testing.T) {
 	})
 }
 
+// Covers G12.
 func TestOpenStorage_RejectsForeignOrIncompleteDirectory(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

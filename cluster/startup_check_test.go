@@ -192,6 +192,7 @@ func TestStartCheck_AcceptsCompleteData(t *testing.T) {
 	}
 }
 
+// Covers G12.
 func TestStartCheck_RejectsGap(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

@@ -37,6 +37,7 @@ func mustBeFatal(c *testCluster, text string) {
 	}
 }
 
+// Covers G12.
 func TestWatchdog_StalledAppendIsFatal(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		stores := make(map[string]*blockingStore)

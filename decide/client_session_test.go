@@ -35,6 +35,7 @@ func TestEverySessionHasAnIDOfItsOwn(t *testing.T) {
 	}
 }
 
+// Covers G5.
 func TestAStampedWriteHappensOnce(t *testing.T) {
 	r, log := newTestRegistry(t)
 	id := mustOpen(t, r)

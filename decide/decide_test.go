@@ -448,6 +448,7 @@ func TestACompletionIsExactlyAnAppend(t *testing.T) {
 }
 
 // TestCompletingAgainForgivesTheTimeOfTheEvidence is A20.
+// Covers G9.
 func TestCompletingAgainForgivesTheTimeOfTheEvidence(t *testing.T) {
 	r, _ := newTestRegistry(t)
 	mustRegister(t, r, job("p", `{}`, registry.EventSemanticsSpec{}))
@@ -499,5 +500,32 @@ func TestAnEqualExternalRefIsARepeat(t *testing.T) {
 	}
 	for _, metadata := range []string{"", `{"a":[1],"b":1}`, `{}`} {
 		wantCode(t, set(metadata), registry.CodeAlreadyExists)
+	}
+}
+
+// Covers G9.
+func TestAppendEvent_OnlyAnUnfencedOneFollowsContinueAsNew(t *testing.T) {
+	s := newHandlerScene(t)
+	registration := job("p", `{}`, registry.EventSemanticsSpec{})
+	registration.Disposition = registry.Rerunnable
+	s.must(s.RegisterProcess(t.Context(), registration))
+	continueBeforeNextCommit := func() *registry.Fence {
+		fence := s.lease("p").Fence()
+		s.log.between = func() {
+			s.log.between = nil
+			s.must(nil, s.ContinueAsNew(t.Context(), "p", registry.JSON("1"), nil, *fence))
+		}
+		return fence
+	}
+
+	fence := continueBeforeNextCommit()
+	_, err := s.AppendEvent(t.Context(), "p", appendNote(`"fenced"`, ""), fence)
+	wantCode(t, err, registry.CodeFenced)
+
+	continueBeforeNextCommit()
+	s.must(s.AppendEvent(t.Context(), "p", appendNote(`"unfenced"`, ""), nil))
+	events, err := s.RecentEvents(t.Context(), "p", 10, registry.PageRequest{})
+	if err != nil || len(events.Items) != 1 || string(events.Items[0].Payload) != `"unfenced"` {
+		t.Errorf("the new generation has the events %+v, %v", events, err)
 	}
 }

@@ -148,6 +148,7 @@ func (s handlerScene) tokenFor(kinds ...string) context.Context {
 	return registry.WithOptions(s.Context(), registry.CallOptions{Caller: rules.CallerWith(&token)})
 }
 
+// Covers G25.
 func TestFailureHandler_DueByTerminalState(t *testing.T) {
 	s := newHandlerScene(t)
 	late, lost, once := video("late"), video("lost"), video("once")
@@ -188,6 +189,7 @@ func TestFailureHandler_InheritsOnlyLabelsAndPriority(t *testing.T) {
 	s.equal("the link", *got.Runs.FailureOf, registry.FailureLink{ProcessID: "v", Life: s.get("v").Life})
 }
 
+// Covers G25.
 func TestFailureHandler_OneJobForEachFailure(t *testing.T) {
 	s := newHandlerScene(t)
 	s.addFailed(video("v"))
@@ -229,6 +231,7 @@ func TestFailureHandler_Hundreds(t *testing.T) {
 	s.equal("jobs", s.failureJobs(), 600)
 }
 
+// Covers G25.
 func TestFailureHandler_RetainsAndBlocksWhileOpen(t *testing.T) {
 	s := newHandlerScene(t)
 	s.addFailed(video("v"))
@@ -283,6 +286,7 @@ func TestFailureHandler_RolledBackBatch(t *testing.T) {
 	s.equal("retained", s.survives("v"), true)
 }
 
+// Covers G25.
 func TestFailureHandler_Trees(t *testing.T) {
 	grow := func(t *testing.T) handlerScene {
 		s := newHandlerScene(t)
@@ -369,6 +373,7 @@ func TestFailureHandler_OnlyOneSideIsRepaired(t *testing.T) {
 	})
 }
 
+// Covers G25.
 func TestFailureHandler_RetainsALargeInput(t *testing.T) {
 	s, job := newHandlerScene(t), video("v")
 	s.log.apply(t, fsm.Command{Body: &fsm.BeginUpload{ID: "in", Secret: "secret", Size: 5, SHA256: "in"}})

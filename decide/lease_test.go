@@ -43,6 +43,7 @@ func TestWithoutEntropyNothingIsClaimed(t *testing.T) {
 
 // TestTheVerdictOfAReclaimReachesTheStateMachine: who may take a lease is its
 // to judge, by what the claimant brought.
+// Covers G6.
 func TestTheVerdictOfAReclaimReachesTheStateMachine(t *testing.T) {
 	r, _ := newTestRegistry(t)
 	mustRegister(t, r, job("p", `{}`, registry.EventSemanticsSpec{}))

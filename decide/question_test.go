@@ -90,6 +90,7 @@ func approval(number, once uint64) *journal.Entry {
 	return journal.Closing(number, registry.JSON("true"), once)
 }
 
+// Covers G24.
 func TestAnswer_IsRejectedFromTheDeadline(t *testing.T) {
 	for name, entries := range map[string][]*journal.Entry{
 		"the first round":                  {roundEntry(1, 7), sentEntry()},

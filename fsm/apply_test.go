@@ -47,6 +47,7 @@ func TestOnlyEntriesOfTheirOwnTermApply(t *testing.T) {
 }
 
 // TestLeaseTime is the table of A3 and A4.
+// Covers G6.
 func TestLeaseTime(t *testing.T) {
 	for _, c := range []struct {
 		name             string

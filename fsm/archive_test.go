@@ -61,6 +61,7 @@ func advanceArchive(holder string, stored registry.ArchiveCursor) *AdvanceArchiv
 	return &AdvanceArchive{Progress: registry.ArchiveProgress{ID: "a", Holder: holder, TTLMs: 1500, Stored: stored}}
 }
 
+// Covers G20.
 func TestTheBacklogOutlivesPrunesAndContinues(t *testing.T) {
 	r := newArchiveRig(t)
 	r.must(work("p", "job", registry.Rerunnable))

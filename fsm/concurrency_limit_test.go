@@ -103,6 +103,7 @@ func TestAPrunedLeaseKeepsItsSlotUntilItsEnd(t *testing.T) {
 	want(t, "in a recovered cluster, which has no leases", recovered.granted(1), "b")
 }
 
+// Covers G17.
 func TestNoWindowHasMoreStartsThanTheRate(t *testing.T) {
 	const starts, perMs = 70, 4000
 	r := newLimitRig(t)

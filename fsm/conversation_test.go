@@ -29,7 +29,9 @@ func (r *rig) allRead(id string) *UnreadSignals {
 // continueAsNew leases a job, and continues it after it has read all signals.
 func (r *rig) continueAsNew(id string) {
 	r.Helper()
-	fence := r.must(claim(id, 60_000, "token")).Lease.Fence()
+	request := claim(id, 60_000, "token")
+	request.LargeValues = true
+	fence := r.must(request).Lease.Fence()
 	r.done(r.fenced(&ContinueAsNew{ProcessID: id, Input: registry.JSON(`2`), Unread: r.allRead(id)}, fence))
 }
 
@@ -55,6 +57,7 @@ func TestSignalOrRegister_RetryAfterPredecessorIsPruned(t *testing.T) {
 	want(t, "signals that it gets again", len(p.events), 0)
 }
 
+// Covers G9.
 func TestCompleteProcess_DecidedForPreviousGeneration(t *testing.T) {
 	r := newLimitRig(t)
 	r.must(signalOrRegister("first", "chat"))
@@ -139,4 +142,24 @@ func TestConversations_RestrictedTokens(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Covers G8, G19.
+func TestContinueAsNew_RetainsEventsAndValuesUntilTheSecondTime(t *testing.T) {
+	r := newLimitRig(t)
+	first := r.must(withInput("p", nil)).Process.life
+	r.must(largeStep("p", "step", r.upload("result")))
+	watch := registry.EventWatch{ProcessID: "p", After: registry.EventCursor{Life: first}, LargeValues: true}
+
+	r.continueAsNew("p")
+	page, err := r.watch(watch)
+	if err != nil || len(page.Events) == 0 || page.Events[0].ReplayKey != "step" {
+		t.Fatalf("the previous generation has the events %+v, %v", page.Events, err)
+	}
+	r.owns("p:c1/result")
+
+	r.continueAsNew("p")
+	_, err = r.watch(watch)
+	wantCode(t, "two generations later", err, registry.CodeLifeEnded)
+	r.owns("")
 }

@@ -84,6 +84,7 @@ func TestAReceiptGivesAValueToOneProcess(t *testing.T) {
 	}
 }
 
+// Covers G19.
 func TestAValueIsForgottenOnlyAfterItsProcessAndItsGracePeriod(t *testing.T) {
 	r := newValueRig(t)
 	r.must(withInput("p", r.upload("in")))

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// Covers G6.
 func TestATakeoverLengthensLeasesByTheInterruption(t *testing.T) {
 	r := newRig(t)
 	r.register("p", registry.FencingOptional)

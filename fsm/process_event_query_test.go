@@ -147,6 +147,7 @@ func TestAReadOfAWatchEndsWherePromised(t *testing.T) {
 	}
 }
 
+// Covers G13.
 func TestAWatchNeverGoesOnInAnotherLife(t *testing.T) {
 	r := newRig(t)
 	life := r.register("p", registry.FencingOptional)

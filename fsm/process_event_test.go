@@ -10,6 +10,7 @@ import (
 // TestTheOrderOfRefusals: of all that is wrong with an append, the first in
 // the contract's order is the answer. Every case is wrong in its own way and in
 // all later ones.
+// Covers G8.
 func TestTheOrderOfRefusals(t *testing.T) {
 	const unknown, mismatch, fenced, conflict, carried, terminal = 0, 1, 2, 3, 4, 5
 	for first, code := range []registry.Code{
@@ -49,6 +50,7 @@ func TestTheOrderOfRefusals(t *testing.T) {
 	}
 }
 
+// Covers G8.
 func TestAReplayComesBeforeEverythingButTheFence(t *testing.T) {
 	r := newRig(t)
 	r.register("p", registry.FencingOptional)

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// Covers G9.
 func TestACommandDecidedAgainstAnotherLifeChangesNothing(t *testing.T) {
 	r := newRig(t)
 	life := r.register("p", registry.FencingOptional)
@@ -58,6 +59,7 @@ var fencedWrites = []struct {
 
 // TestFence is A2: every fence with every write, where fencing is required and
 // where it is not.
+// Covers G2.
 func TestFence(t *testing.T) {
 	good := func(l *registry.ProcessLease) *registry.Fence { return l.Fence() }
 	fence := func(token string, fencing uint64) func(*registry.ProcessLease) *registry.Fence {
@@ -110,6 +112,7 @@ func TestFence(t *testing.T) {
 }
 
 // TestAStaleOwnerIsStopped is the sentence that the whole registry serves.
+// Covers G2.
 func TestAStaleOwnerIsStopped(t *testing.T) {
 	r := newRig(t)
 	r.register("p", registry.FencingOptional)

@@ -265,6 +265,7 @@ func (r *reach) countKeys(before, after *model.State) {
 
 // TestKeysAgreeWithTheModel mixes unique, debounce and serial keys with trees, repairs, retention
 // and all other calls. It has few keys, so that most registrations find theirs taken.
+// Covers G16.
 func TestKeysAgreeWithTheModel(t *testing.T) {
 	seen := newReach()
 	seen.check(t, map[string][]string{

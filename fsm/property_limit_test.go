@@ -79,6 +79,7 @@ func (h *harness) checkWorkCounts(t *rapid.T) {
 
 // TestLimitsAgreeWithTheModel has enough jobs for lines and turns. Before each claim the follower is
 // restored from a snapshot, and has to grant the same jobs.
+// Covers G17.
 func TestLimitsAgreeWithTheModel(t *testing.T) {
 	seen := newReach()
 	seen.check(t, map[string][]string{"a": {"turn"}, "RegisterProcess": {"QuotaExceeded"}}, func(t *rapid.T) {

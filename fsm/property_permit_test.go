@@ -428,6 +428,7 @@ func (c *permitChaos) drain() {
 }
 
 // TestPermits_AgreeWithModel makes random calls, and has the ledger check every grant, hold and charge.
+// Covers G21.
 func TestPermits_AgreeWithModel(t *testing.T) {
 	seen := newReach()
 	seen.check(t, map[string][]string{

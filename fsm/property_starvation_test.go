@@ -139,6 +139,7 @@ func (s *simulation) step() {
 
 // TestOvertakingIsBounded submits a job that competes with an endless supply of later jobs on each
 // of its keys. Without a reservation it would never start.
+// Covers G17.
 func TestOvertakingIsBounded(t *testing.T) {
 	for _, c := range []struct {
 		name             string

@@ -95,6 +95,7 @@ func newHarness(t *rapid.T, seen *reach) *harness {
 // TestMachineAgreesWithTheModel makes random calls, through package decide and
 // a log with terms, takeovers, batches, refused entries and snapshots, and
 // holds every answer and the whole visible state against the model.
+// Covers G3, G11.
 func TestMachineAgreesWithTheModel(t *testing.T) {
 	seen := newReach()
 	var logs []fsm.ReleasedLog

@@ -329,6 +329,7 @@ func (h *harness) treeActions(entries []int, check func(*rapid.T), count func(be
 
 // TestTreesAgreeWithTheModel grows, cancels and deletes trees among all other calls. The leader's
 // upkeep is one of the random calls, so it is often late.
+// Covers G15.
 func TestTreesAgreeWithTheModel(t *testing.T) {
 	slowtest.Mark(t)
 	seen := newReach()

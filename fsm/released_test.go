@@ -83,6 +83,7 @@ func (l ReleasedLog) replay(from int) error {
 
 // TestReleasedLogsComeToTheSameStates replays each log from its beginning, and from
 // each snapshot on.
+// Covers G11.
 func TestReleasedLogsComeToTheSameStates(t *testing.T) {
 	slowtest.Mark(t)
 	for _, r := range releases.All() {

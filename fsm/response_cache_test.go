@@ -35,6 +35,7 @@ func answeredCommands() []Command {
 
 // TestEveryAnswerIsTheSameAgain walks the fields of Result: one that is not
 // kept would be missing from the answer to a retry.
+// Covers G5.
 func TestEveryAnswerIsTheSameAgain(t *testing.T) {
 	r := newSessionRig(t)
 	seen := map[string]bool{}

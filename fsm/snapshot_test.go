@@ -233,6 +233,7 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 }
 
 // TestARestoredMachineAnswersAsTheOther restores into one that had another state.
+// Covers G11.
 func TestARestoredMachineAnswersAsTheOther(t *testing.T) {
 	r, old := goldenState(t), newRig(t)
 	old.register("old", registry.FencingOptional)
@@ -275,6 +276,7 @@ func shown(r Result) shownResult {
 	return s
 }
 
+// Covers G5.
 func TestSessionsAreInSnapshots(t *testing.T) {
 	r := newSessionRig(t)
 	first := r.done(r.command(in(1, 1, note("p", `{"n":1}`, ""))))

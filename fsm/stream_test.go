@@ -100,6 +100,7 @@ func TestAStreamMergesItsWritesAndCreatesNoRevision(t *testing.T) {
 	want(t, "a write after the end", r.must(r.next(adds("b", "late"))).RefusedEnds[0].Refusal.Code, registry.CodeTerminal)
 }
 
+// Covers G18.
 func TestASupersededOwnerAddsNoText(t *testing.T) {
 	r := newStreamRig(t)
 	stale := r.next(begins("a", "stale"))
@@ -290,6 +291,7 @@ func TestAStreamTokenReadsOneStreamOfOneGenerationForAWhile(t *testing.T) {
 // TestReadersOfAStreamAgreeWithItsWriters has readers of all speeds follow a stream through resets, the
 // cap, discarded writes and snapshots. Each must end up with the text of every source's latest run, or
 // with a suffix of it if it was told of a gap.
+// Covers G18.
 func TestReadersOfAStreamAgreeWithItsWriters(t *testing.T) {
 	type reader struct {
 		cursor string

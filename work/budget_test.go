@@ -138,6 +138,7 @@ func TestBudget_AContinueKeepsADenialThatTheHandlerActedOn(t *testing.T) {
 	}, budgetOf(100))
 }
 
+// Covers G21.
 func TestBudget_ChargesEveryAttemptAndNeverRejectsAStepWithoutAnEstimate(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		code := codeOf(s.do(ctx, "flaky", errors.New("503"), tokens(40)))

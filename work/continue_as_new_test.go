@@ -37,6 +37,7 @@ func echo(ctx context.Context, s script) (any, error) {
 	return s.next(ctx)
 }
 
+// Covers G23.
 func TestContinueAsNew_CarriesUnreadSignalsInOrder(t *testing.T) {
 	playBoth(t, echo, func(s *scenario) {
 		for _, message := range strings.Fields("a b c") {

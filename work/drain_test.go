@@ -14,6 +14,7 @@ import (
 
 // TestDrain: what is finished in time is finished, what may be run again is
 // given back, what may not is abandoned, and nothing else is touched.
+// Covers G14.
 func TestDrain(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("a-bound", registry.OwnerBound)

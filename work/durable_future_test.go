@@ -73,6 +73,7 @@ func TestTimer_WakesAJobThatAlsoAwaitsASignal(t *testing.T) {
 	})
 }
 
+// Covers G23.
 func TestSignal_IsConsumedOnce(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		var got []string

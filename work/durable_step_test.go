@@ -16,6 +16,7 @@ import (
 
 var errDeclined = work.Fail("declined", errors.New("no funds"))
 
+// Covers G14.
 func TestDo_ReplaysAFailure(t *testing.T) {
 	var seen []work.StepError
 	play(t, func(ctx context.Context, s script) (any, error) {
@@ -131,6 +132,7 @@ func TestDo_ReturnsTheDecodedStoredValue(t *testing.T) {
 	})
 }
 
+// Covers G14.
 func TestStepRetry_CostsNoJobAttempt(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		for page := range 1000 {

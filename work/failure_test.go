@@ -13,6 +13,7 @@ import (
 )
 
 // TestSnooze_RunsTheJobAgain: it has not failed, and it has not ended.
+// Covers G14.
 func TestSnooze_RunsTheJobAgain(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "email", func(_ context.Context, run *work.Run, _ any) (string, error) {

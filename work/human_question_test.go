@@ -12,6 +12,7 @@ import (
 )
 
 // TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion: it comes when that one is open.
+// Covers G24.
 func TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion(t *testing.T) {
 	var mails chan uint64
 	worktest.Run(t, func(w *work.Worker) {

@@ -190,6 +190,7 @@ func TestSelect_UndecodableAnswerDoesNotWin(t *testing.T) {
 	})
 }
 
+// Covers G24.
 func TestSelect_UnreadAnswerWinsAfterItsDeadline(t *testing.T) {
 	var number atomic.Uint64
 	playTree(t, func(ctx context.Context, s script) (any, error) {

@@ -65,6 +65,7 @@ func submitEcho(t *testing.T, r work.Registry, input string, duplicate bool, opt
 	return job
 }
 
+// Covers G16.
 func TestUniqueKey_MergesSubmissionsUntilTheJobFinishes(t *testing.T) {
 	var ran effects
 	worktest.Run(t, ran.echo(time.Minute), func(t *testing.T, r work.Registry) {
@@ -85,6 +86,7 @@ func TestUniqueKey_MergesSubmissionsUntilTheJobFinishes(t *testing.T) {
 	ran.must(t, "a c")
 }
 
+// Covers G16.
 func TestUniqueKey_ChangeDuringTheRunGetsANewJob(t *testing.T) {
 	var ran effects
 	worktest.Run(t, ran.echo(time.Minute), func(t *testing.T, r work.Registry) {
@@ -152,6 +154,7 @@ func TestRetention_ForgetsMergedIDsWithTheirJob(t *testing.T) {
 	ran.must(t, "b b")
 }
 
+// Covers G16.
 func TestSerialKey_KeepsOrderThroughRetriesAndWaits(t *testing.T) {
 	var ran effects
 	worktest.Run(t, func(w *work.Worker) {

@@ -154,6 +154,7 @@ func TestLargeValues_InputIsSubmittedOnce(t *testing.T) {
 	})
 }
 
+// Covers G19.
 func TestLargeValues_UnavailableStoreDelaysTheJob(t *testing.T) {
 	playWithStore(t, func(ctx context.Context, s script) (any, error) {
 		text, err := s.fetch(ctx, document)

@@ -64,6 +64,7 @@ func TestQuestionWith_IsListedWithItsPromptInEveryRound(t *testing.T) {
 	})
 }
 
+// Covers G24.
 func TestQuestionWith_AnAnswerDoesNotApplyToAnotherPayload(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		cents := 500
@@ -171,6 +172,7 @@ func TestAnswer_IsRejectedOnceTheJobHasGivenTheQuestionUp(t *testing.T) {
 	})
 }
 
+// Covers G24.
 func TestQuestionWith_ValidatesAlsoAfterAFailure(t *testing.T) {
 	prompt := work.Prompt{Schema: registry.JSON(`{"type":"integer","maximum":100}`), Validate: true}
 	play(t, asking[int](prompt), func(s *scenario) {

@@ -84,6 +84,7 @@ func (s *scenario) finishesWithin(d time.Duration, result string) {
 	}
 }
 
+// Covers G14.
 func TestReplayOrder_RaceKeepsItsWinner(t *testing.T) {
 	for name, winner := range map[string]func(context.Context, script){
 		"delay before the step": func(ctx context.Context, s script) {

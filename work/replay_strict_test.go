@@ -39,6 +39,7 @@ func renamedStep(ctx context.Context, s script) (any, error) {
 	return nil, errors.Join(s.do(ctx, name, nil), s.nap(ctx))
 }
 
+// Covers G14.
 func TestStrict_DivergesUntilTheCodeIsRolledBack(t *testing.T) {
 	playStrict(t, renamedStep, func(s *scenario) {
 		s.suspends()
@@ -298,6 +299,7 @@ func TestCancellation_InterruptedWaitForAChildCanBeRepeated(t *testing.T) {
 	}
 }
 
+// Covers G15.
 func TestCancellation_SparesACompensatingChild(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.run.ID() == "job" {

@@ -47,6 +47,7 @@ func digest(ctx context.Context, s script) (any, error) {
 	return string(s.run.Process().Input.Metadata), err
 }
 
+// Covers G23.
 func TestSignalOrSubmit_ASuccessorGetsWhatArrivesInTheLastStep(t *testing.T) {
 	playBoth(t, digest, func(s *scenario) {
 		s.send("a")
@@ -107,6 +108,7 @@ func TestSignalOrSubmit_WaitsForAJobThatIsBeingCanceled(t *testing.T) {
 	}, withKey)
 }
 
+// Covers G23.
 func TestSignalOrSubmit_AHandlerThatReadsNothingGetsNoEndlessChain(t *testing.T) {
 	for name, test := range map[string]struct {
 		handler scenarioHandler
@@ -177,6 +179,7 @@ func TestSignalOrSubmit_RejectsTheDeprecatedWait(t *testing.T) {
 	}, withKey)
 }
 
+// Covers G23.
 func TestSignal_AnUnreadOneGivesOneWarning(t *testing.T) {
 	for _, name := range []string{"message", "misspelled"} {
 		t.Run(name, func(t *testing.T) {

@@ -197,6 +197,7 @@ func TestSpawn_ChildInheritsPriorityAndLabels(t *testing.T) {
 	}, work.Priority(7), work.Label("tenant", "a"), work.Label("run", "1"), work.Attempts(2))
 }
 
+// Covers G15.
 func TestSpawn_RejectsAStaleOwner(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		result, err := s.spawn(ctx, task{Name: fmt.Sprint("attempt", min(2, s.run.Attempt()))}, work.Detached()).Await(ctx)
@@ -209,6 +210,7 @@ func TestSpawn_RejectsAStaleOwner(t *testing.T) {
 	})
 }
 
+// Covers G15.
 func TestSpawn_ReplayFindsTheSameChildren(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		id, err := work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
@@ -305,6 +307,7 @@ func TestSpawn_RejectsAChildOfAnotherKind(t *testing.T) {
 	}, work.Attempts(1))
 }
 
+// Covers G15.
 func TestSpawn_FinishedParentCancelsAttachedChildren(t *testing.T) {
 	for name, end := range map[string]func(*treeScenario){
 		"completed": func(s *treeScenario) { s.signal("succeed", true) },

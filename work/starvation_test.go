@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
+// Covers G17.
 func TestLimitKeys_JobWithTwoKeysDoesNotStarve(t *testing.T) {
 	const backlog, mostOvertakers = 100, 40
 	keys := []string{"provider", "customer"}

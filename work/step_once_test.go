@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
+// Covers G21.
 func TestStepOnce_AnyErrorIsFinalUntilIncludeOnce(t *testing.T) {
 	for code, fn := range map[string]func(context.Context) error{
 		work.FailureHandler:            func(context.Context) error { return work.Snooze(time.Second) },
@@ -37,6 +38,7 @@ func TestStepOnce_AnyErrorIsFinalUntilIncludeOnce(t *testing.T) {
 	}
 }
 
+// Covers G21.
 func TestStepOnce_AnInterruptedRunIsNotRepeated(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)

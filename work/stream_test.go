@@ -139,6 +139,7 @@ func TestFollow_ReportsErrors(t *testing.T) {
 	}
 }
 
+// Covers G18.
 func TestStream_RerunReplacesItsText(t *testing.T) {
 	t.Run("of a step", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
@@ -268,6 +269,7 @@ func TestStream_Misuse(t *testing.T) {
 	})
 }
 
+// Covers G18.
 func TestStream_SurvivesEveryKillPoint(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		s := &scenario{T: t, r: r}

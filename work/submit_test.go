@@ -101,6 +101,7 @@ func TestSubmit_RejectsInvalidJobs(t *testing.T) {
 }
 
 // TestSubmit_DispatchOrder: by priority, then by age.
+// Covers G10.
 func TestSubmit_DispatchOrder(t *testing.T) {
 	var ran []string
 	worktest.Run(t, func(w *work.Worker) {

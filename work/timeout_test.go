@@ -13,6 +13,7 @@ import (
 
 // TestAttemptTimeout_EndsTheAttempt: a handler that hangs is told to stop, and the attempt
 // has failed with that as the cause.
+// Covers G14.
 func TestAttemptTimeout_EndsTheAttempt(t *testing.T) {
 	for _, test := range []struct {
 		name  string

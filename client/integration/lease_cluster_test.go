@@ -269,6 +269,7 @@ func pausedWorker(addrs []string, in io.Reader, out io.Writer) error {
 
 // TestAPausedWorkerWritesNothing stops a real process for longer than its lease.
 // It goes on only when another owner has the process.
+// Covers G7.
 func TestAPausedWorkerWritesNothing(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

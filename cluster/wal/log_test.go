@@ -385,6 +385,7 @@ func edit(t *testing.T, dir string, index uint64, change func(data []byte, at in
 func flip(data []byte, at int) []byte { data[at+5] ^= 1; return data }
 
 // The files of such a log begin at 1, 4, 7 and 10.
+// Covers G12.
 func TestOpen_RejectsLogWithLostEntries(t *testing.T) {
 	for name, test := range map[string]struct {
 		index uint64

@@ -76,6 +76,7 @@ func (a *archiver) output() string {
 }
 
 // TestEveryJobIsArchivedOnceUnderKills passes more jobs through a cluster than its quota holds.
+// Covers G20.
 func TestEveryJobIsArchivedOnceUnderKills(t *testing.T) {
 	paralleltest.Await(t)
 	ctx, total, quota := t.Context(), *archiveJobs, *archiveQuota<<20

@@ -44,6 +44,7 @@ func startClocks(t *testing.T, clock func(id string) string) (*localcluster.Clus
 
 // TestWallClocksAnHourApartEndNoLease has each of three real nodes lead under a
 // lease that lasts a minute, with wall clocks two hours apart at the most.
+// Covers G6.
 func TestWallClocksAnHourApartEndNoLease(t *testing.T) {
 	offsets := map[string]string{"n1": "0s", "n2": "1h", "n3": "-1h"}
 	cluster, c := startClocks(t, func(id string) string { return "HOLDFAST_TEST_WALL_OFFSET=" + offsets[id] })

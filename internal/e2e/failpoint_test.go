@@ -80,6 +80,7 @@ var crashes = []crash{
 
 // TestACrashAtEveryStepOfSnapshotsAndLogLosesNothing kills nodes of one cluster
 // at one named point after the other, while writers go on.
+// Covers G1.
 func TestACrashAtEveryStepOfSnapshotsAndLogLosesNothing(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)

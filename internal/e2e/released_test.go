@@ -188,6 +188,7 @@ func TestAReleasedBackupBeginsANewCluster(t *testing.T) {
 // TestReleasedProgram_RollingUpgrade is a rolling upgrade from each release, on the data
 // directories that it left. Nodes of both versions lead. The cluster keeps the release's format
 // until the last released node is upgraded.
+// Covers G11.
 func TestReleasedProgram_RollingUpgrade(t *testing.T) {
 	eachRelease(t, func(t *testing.T, r release.Release, files fs.FS, known told) {
 		_, released := buildRelease(t, r)

@@ -463,6 +463,7 @@ func startHelper(t *testing.T, nodes *nodetest.Cluster, ttl time.Duration, runs 
 // TestFailover_KilledWorker: a neighbour sees that it died, long before
 // its leases end. What may be run again is run again, and what only the dead one
 // could go on with is abandoned in its name.
+// Covers G10.
 func TestFailover_KilledWorker(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
@@ -496,6 +497,7 @@ func TestFailover_KilledWorker(t *testing.T) {
 // TestFailover_StoppedWorker: nobody can tell that it will not go on, so
 // its work moves on when its leases end. Going on, it writes nothing; what only
 // it could go on with it abandons itself.
+// Covers G10.
 func TestFailover_StoppedWorker(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

@@ -201,6 +201,7 @@ func TestKill_WorkerMakesNoFurtherCalls(t *testing.T) {
 }
 
 // TestKill_AtMostOnceJob ends also if its worker died, and is not started again.
+// Covers G10.
 func TestKill_AtMostOnceJob(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		starts := 0

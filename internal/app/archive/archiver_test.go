@@ -72,6 +72,7 @@ func TestAPausedArchiverStoresNothing(t *testing.T) {
 	})
 }
 
+// Covers G20.
 func TestRowsOfALostHistoryAreMarked(t *testing.T) {
 	onBoth(t, func(s *site) {
 		s.startNode()
@@ -102,6 +103,7 @@ func TestRowsOfALostHistoryAreMarked(t *testing.T) {
 	})
 }
 
+// Covers G20.
 func TestADatabaseThatWentBackStopsTheArchiver(t *testing.T) {
 	onBoth(t, func(s *site) {
 		s.finish("a")

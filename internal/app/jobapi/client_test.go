@@ -103,6 +103,7 @@ func TestSignalJob_RepeatArrivesOnce(t *testing.T) {
 	a.call("SignalJob", `{"job_id": "j", "name": "go", "request_id": "other"}`).has(`{"code": "Terminal"}`)
 }
 
+// Covers G24.
 func TestAnswerJob_RepeatAnswersOneQuestion(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")

@@ -59,6 +59,7 @@ func TestPollJobs_AtMostOnceJobStartsOnlyWhenConfirmed(t *testing.T) {
 	a.get("j").has(`{"state": "abandoned"}`)
 }
 
+// Covers G2, G14.
 func TestLease_SupersededWorkerChangesNothing(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", `, "backoff": {"first_ms": 1}`)

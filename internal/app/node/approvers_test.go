@@ -25,6 +25,7 @@ func roundRequest(path journal.Path, n, number uint64, approvers ...string) regi
 	return must(round.Request())
 }
 
+// Covers G24.
 func TestApprovers_OnEveryPath(t *testing.T) {
 	s, ctx := startTeams(t), t.Context()
 	const denied = registry.CodePermissionDenied

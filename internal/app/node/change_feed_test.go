@@ -20,6 +20,7 @@ import (
 // TestAFeedOfChangesOutlivesNodesAndLeaders compares what a feed brings, over
 // leaders and nodes that stop and start again, with the revisions that the
 // writes were answered with.
+// Covers G13.
 func TestAFeedOfChangesOutlivesNodesAndLeaders(t *testing.T) {
 	t.Parallel()
 	dirs := map[string]string{}
@@ -98,6 +99,7 @@ func TestAFeedOfChangesOutlivesNodesAndLeaders(t *testing.T) {
 
 // TestAChangeCursorThatCannotBeContinuedIsRefused: of another cluster, and from
 // before a snapshot that the only node was started from.
+// Covers G13.
 func TestAChangeCursorThatCannotBeContinuedIsRefused(t *testing.T) {
 	t.Parallel()
 	dirs := map[string]string{}

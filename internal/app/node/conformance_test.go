@@ -18,6 +18,7 @@ import (
 // TestConformance holds clusters of three real nodes to the whole contract,
 // through a client that goes to the leader, and through one that only ever
 // reaches a follower, which hands every call on, and over HTTP.
+// Covers G4.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	t.Run("through the leader", func(t *testing.T) {

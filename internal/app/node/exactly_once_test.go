@@ -80,6 +80,7 @@ func (p *lossyProxy) serve(from net.Conn) {
 // TestEveryWriteHappensOnceThoughAnswersAreLost: 10,000 mixed writes over
 // connections that lose answers all the time. Each is acked, has happened
 // once, and was answered with what happened the first time.
+// Covers G5.
 func TestEveryWriteHappensOnceThoughAnswersAreLost(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

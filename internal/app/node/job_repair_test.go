@@ -86,6 +86,7 @@ func TestABulkPausesAtTheQuota(t *testing.T) {
 	awaitBulk(t, c, "the bulk is done", func(b registry.BulkRecord) bool { return b.Done == 3 })
 }
 
+// Covers G8.
 func TestAWatchReadsTheEarlierLifeToItsEnd(t *testing.T) {
 	t.Parallel()
 	c := withCancelledJobs(t, nodetest.Start(t, 1, nil), 1)

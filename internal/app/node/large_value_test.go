@@ -95,6 +95,7 @@ func TestLargeValuesOverHTTP(t *testing.T) {
 	}
 }
 
+// Covers G19.
 func TestAChangedOrMissingValueIsAnError(t *testing.T) {
 	t.Parallel()
 	nodes, c := startWithValues(t, 1, func(*node.Config) {})
@@ -170,6 +171,7 @@ func TestWithoutAStoreTheErrorNamesTheSetting(t *testing.T) {
 	}
 }
 
+// Covers G19.
 func TestTheSweepDeletesOnlyWhatNoJobNeeds(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

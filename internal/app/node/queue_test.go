@@ -33,6 +33,7 @@ func registerWork(ctx context.Context, c *client.Client, id, kind string) error 
 
 // TestFiftyWorkersClaimTenThousandProcessesOnceEach: no process is handed out
 // twice, none is left over, and no fencing token is given twice.
+// Covers G3, G10.
 func TestFiftyWorkersClaimTenThousandProcessesOnceEach(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

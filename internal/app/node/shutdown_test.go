@@ -452,6 +452,7 @@ func TestANodeWhoseDiskHangsCanBeStopped(t *testing.T) {
 
 // TestANodeWhoseDiskIsFullEnds has an append of the leader fail: it must not
 // stay in the cluster and be elected again and again.
+// Covers G12.
 func TestANodeWhoseDiskIsFullEnds(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

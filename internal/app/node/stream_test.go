@@ -138,6 +138,7 @@ func TestAStreamResumesAtAnyNodeAsServerSentEvents(t *testing.T) {
 	}
 }
 
+// Covers G18.
 func TestAReaderSurvivesTheLossOfEachNode(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()

@@ -169,6 +169,7 @@ func (f *follower) read(ctx context.Context, through uint64) error {
 // any cursor, while leaders and followers stop and start again, with snapshots
 // so close that a node which comes back gets one. Each must see the log: in
 // order, without gap or repeat.
+// Covers G13.
 func TestWatchesOutliveNodesAndLeaders(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
@@ -266,6 +267,7 @@ func TestWatchesOutliveNodesAndLeaders(t *testing.T) {
 }
 
 // TestAWatchNeverMixesLives prunes and registers again under followers.
+// Covers G13.
 func TestAWatchNeverMixesLives(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartWithFixedLeader(t, 3, nil)

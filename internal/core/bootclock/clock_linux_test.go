@@ -9,6 +9,7 @@ import (
 )
 
 // The first field of /proc/uptime is the same clock, by another way.
+// Covers G7.
 func TestNowIsTheBootClockOfTheKernel(t *testing.T) {
 	before := Now()
 	raw, err := os.ReadFile("/proc/uptime")

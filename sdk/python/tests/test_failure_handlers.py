@@ -38,6 +38,7 @@ def handler(app, kind, effects):
 
 
 @both_sorts
+# Covers G25.
 def test_each_failure_is_handled_once(app, kind, start, handler, effects, sort):
     job = start(getattr(app, sort)(kind, on_failure=handler)(fail), {"name": "cat"})
     assert handled(app, job) == "broken"

@@ -149,6 +149,7 @@ def test_only_an_empty_field_may_be_added_or_removed(before, after, path):
     assert difference("payload", after, after, before) == path
 
 
+# Covers G24.
 def test_the_payload_is_compared_after_the_answer(app, kind, start, asked):
     payload = {"cents": 500}
 

@@ -83,6 +83,7 @@ def book(tx):
 
 
 @on(*ALL)
+# Covers G22.
 def test_a_crash_after_the_commit_does_not_repeat_the_function(
     cluster, app, kind, db, start, lose_result, effects
 ):

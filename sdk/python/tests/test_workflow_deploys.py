@@ -156,6 +156,7 @@ def test_compatible_deploy(cluster, deploy, job, command, body, version, warning
         (broken, "has raised KeyError"),
     ],
 )
+# Covers G14.
 def test_divergent_deploy_and_its_rollback(cluster, deploy, job, command, body, message):
     with pytest.raises(AssertionError, match=message):
         replay(deploy(body), command("history", "--output=json"))

@@ -111,6 +111,7 @@ def job(cluster, app, kind, deploy):
     return job
 
 
+# Covers G14.
 def test_steps_items_and_children_proceed_with_one_warning(cluster, app, deploy, job, effects):
     new = deploy(model(tax=19, currency="EUR"))
     replay(new, cli("job", "history", job.id, "--addrs", cluster.addrs[0], "--output=json"))

@@ -102,6 +102,7 @@ test("a failure handler", async (t) => {
   });
 });
 
+// Covers G25.
 test("a failure handler runs wherever its worker is killed", async () => {
   const app = new Holdfast({ logger: { warn: () => undefined } });
   const onFailure = app.failureHandler("mark", (_run, failed) => failed.input());

@@ -279,6 +279,7 @@ void describe("a question", { concurrency: 4 }, () => {
     "an object that is partly empty": [{ cents: 500 }, { cents: 500, to: { name: "", bank: 1 } }, "payload.to"],
     "several fields": [{ b: 1, a: 1 }, { b: 2, a: 2 }, "payload.a"],
   };
+  // Covers G24.
   test("that has been answered is replayed unless its payload has changed", async (t) => {
     const f = new Fixture(t, [node()]);
     const answered = new Set<string>();

@@ -201,6 +201,7 @@ test("SQL step: a terminated connection is replaced, and the function cannot rel
   assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [4, 1]);
 });
 
+// Covers G22.
 test("SQL step: a commit whose response is lost succeeds, even on the last attempt", async (t) => {
   const transact = adapter(poolFor(t, postgres));
   const db: Database<Tx> = (body) => transact(body).then(() => Promise.reject(new Error("connection reset")));

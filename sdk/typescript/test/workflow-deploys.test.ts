@@ -111,6 +111,7 @@ function testDeploys(h: Harness): void {
   });
 
   for (const [id, { divergence, warning = /^$/, lenient }] of deploys) {
+    // Covers G14.
     test(`a waiting job meets new code: ${id}`, async () => {
       await app.signal(id, "go");
       if (divergence) assert.match(await h.attemptError(id), new RegExp(`^replay_diverged: .*${divergence.source}`));

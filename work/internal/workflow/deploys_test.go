@@ -20,6 +20,7 @@ func (x *fixture) deploy(body program, version int) (stop func()) {
 	return x.serve(p, work.HandlerVersion(version))
 }
 
+// Covers G14.
 func TestDeploy(t *testing.T) {
 	a, b, c := step("a", works), step("b", works), step("c", works, work.StepInput(20))
 	gap, added := sleep("gap", time.Millisecond), step("new", works)

@@ -14,6 +14,7 @@ import (
 )
 
 // No trace of a plain job can decide these programs. Spec 9.16.
+// Covers G14.
 func TestReplay_SeesWhatTheFirstRunSaw(t *testing.T) {
 	const tick = 4 * time.Millisecond
 	var runs atomic.Int64

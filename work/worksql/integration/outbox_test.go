@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worksql"
 )
 
+// Covers G22.
 func TestSubmit_OnlyIfCommitted(t *testing.T) {
 	inBothShops(t, func(s *shop) {
 		s.startRelay()
@@ -158,6 +159,7 @@ func TestAwait_FollowsAMerge(t *testing.T) {
 	})
 }
 
+// Covers G22.
 func TestAwait_ReportsARejectedRow(t *testing.T) {
 	inBothShops(t, func(s *shop) {
 		expectRejected := func(id string, reason error, text string) {

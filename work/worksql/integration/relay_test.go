@@ -56,6 +56,7 @@ func (c *lossyCluster) DeliverOutbox(ctx context.Context, d registry.OutboxDeliv
 }
 
 // A signal has no ID that would hide a second delivery.
+// Covers G22.
 func TestRelay_DeliversOnceDespiteLostMessages(t *testing.T) {
 	inBothShops(t, func(s *shop) {
 		seed := rand.Uint64()

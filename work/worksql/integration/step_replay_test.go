@@ -84,6 +84,7 @@ func TestDo_CleanupSeesAnUnrecordedCommit(t *testing.T) {
 	}
 }
 
+// Covers G22.
 func TestDo_InterruptedBackoffFindsAnEarlierCommit(t *testing.T) {
 	onFakeClock(t, func(j *stepJob) {
 		j.survivesCrash(func(ctx context.Context, run *work.Run) (any, error) {
@@ -285,6 +286,7 @@ func (j *stepJob) transfer(w *work.Worker) {
 	}, work.HandlerVersion(1))
 }
 
+// Covers G22.
 func TestDo_WithKills(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		db := openForSteps(t, "sqlite", filepath.Join(t.TempDir(), "app.db"), outbox.SQLite.Schema(), ledgerSchema)
