@@ -56,10 +56,11 @@ lint: vet staticcheck ## run gofmt, go vet, staticcheck and buf lint
 	$(TOOLS) buf format --diff --exit-code transport/pb
 	$(TOOLS) buf lint
 
-generate: ## regenerate the protobuf code, JSON encodings, conversions, RPC methods, job codes and OpenAPI document
+generate: ## regenerate the protobuf code, JSON encodings, conversions, RPC methods, job codes, evidence page and OpenAPI document
 	$(TOOLS) buf generate
 	$(GO) run ./internal/tools/generate
 	$(GO) run ./internal/tools/jobcodes
+	$(GO) run ./jepsen/internal/evidence
 	$(TOOLS) buf build --as-file-descriptor-set --output - | $(GO) run ./internal/tools/openapi transport/httpapi/openapi.json
 
 manifest: ## regenerate deploy/kubernetes.yaml from the Helm chart with HELM (helm)

@@ -15,7 +15,7 @@ stage-generated() {
 	.ci/test -tags=slow '-run=TestWhatIsReleasedStays|TestTheDocumentIsUpToDate' ./internal/tools/{apilist,openapi}
 	# go-clockless runs the skipped tests, which take long or need Helm or Prometheus.
 	.ci/test -tags=slow '-skip=TestChart|AlertsOfEachOutage|DashboardIsGreen|ForEverySystem' \
-		./internal/tools/{architecture,errordoc,excerpts,generate,jobcodes,tzdata}
+		./internal/tools/{architecture,errordoc,excerpts,generate,jobcodes,tzdata} ./jepsen/internal/evidence
 }
 
 # go tool would ignore the compiler flags in GOFLAGS.
