@@ -63,7 +63,7 @@ func (s *simulation) insist(what string, call func() error) {
 		switch err := call(); {
 		case err == nil:
 			return
-		case retry.StateFull(err):
+		case retry.StateFull(err) && s.stateFull.Load():
 			s.count("state-full")
 		case !slices.Contains(unavailable, registry.CodeOf(err)):
 			s.violated("%s: %v", what, err)
@@ -87,6 +87,7 @@ func registration(id string) model.RegisterProcess {
 func (s *simulation) write() bool {
 	s.lastWrite++
 	op := s.operator.Do(s.ctx, registration(fmt.Sprint("write-", s.lastWrite)))
+	s.lastWriteError = op.Error
 	s.checkClock(op.Info.ClockMs)
 	return op.Outcome == history.OK
 }

@@ -3,8 +3,11 @@ package simtest
 import (
 	"encoding/binary"
 	"errors"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,9 +23,16 @@ var errCrashed = errors.New("the process has crashed")
 // logStore is a node's Raft log with the latency of a disk, and with its faults.
 type logStore struct {
 	raft.LogStore
-	// fault, if set, is called instead of each append, which it performs by calling write.
-	fault atomic.Pointer[func(write func() error) error]
+	// maxDelay is the most that an append takes beyond syncTime, in nanoseconds.
+	maxDelay atomic.Int64
+
+	mu sync.Mutex
+	// faults are nested around each append.
+	faults []*diskFault
 }
+
+// A diskFault is called instead of an append, which it performs by calling write.
+type diskFault func(write func() error) error
 
 // StoreLog implements [raft.LogStore].
 func (l *logStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
@@ -30,19 +40,28 @@ func (l *logStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Lo
 // StoreLogs implements [raft.LogStore].
 func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	write := func() error {
-		time.Sleep(syncTime)
+		time.Sleep(syncTime + time.Duration(rand.Int64N(1+l.maxDelay.Load())))
 		return l.LogStore.StoreLogs(logs)
 	}
-	if fault := l.fault.Load(); fault != nil {
-		return (*fault)(write)
+	l.mu.Lock()
+	for _, fault := range l.faults {
+		inner := write
+		write = func() error { return (*fault)(inner) }
 	}
+	l.mu.Unlock()
 	return write()
 }
 
-// inject replaces the appends with fault until repair is called.
-func (l *logStore) inject(fault func(write func() error) error) (repair func()) {
-	l.fault.Store(&fault)
-	return func() { l.fault.CompareAndSwap(&fault, nil) }
+// inject adds a fault until repair is called.
+func (l *logStore) inject(fault diskFault) (repair func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.faults = append(l.faults, &fault)
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.faults = slices.DeleteFunc(l.faults, func(other *diskFault) bool { return other == &fault })
+	}
 }
 
 // undoLastStableWrite leaves a data directory as a crash just before its last write to the stable

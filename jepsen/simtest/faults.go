@@ -151,12 +151,10 @@ func (p *process) takeSnapshot() {
 	ctx, cancel := context.WithTimeout(p.simulation.ctx, 30*time.Second)
 	defer cancel()
 	p.snapshotRequests.Add(1)
+	defer p.snapshotRequests.Add(-1)
 	// Raft declines while a membership change is uncommitted.
 	if err := p.TakeSnapshot(ctx); err != nil {
 		p.simulation.trace.printf("%s takes no snapshot: %v", p.id, err)
-	}
-	if ctx.Err() == nil {
-		p.snapshotRequests.Add(-1)
 	}
 }
 
@@ -166,6 +164,7 @@ func (s *simulation) fillState(leader *member) {
 	percent := 99 + s.random.Uint64N(55)
 	settings := s.settings
 	settings.StateQuota = leader.status().StateBytes * 100 / percent
+	s.stateFull.Store(true)
 	full := s.others(leader)[0]
 	s.stop(full)
 	s.startWith(full, settings)

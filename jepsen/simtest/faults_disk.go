@@ -1,7 +1,6 @@
 package simtest
 
 import (
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -95,11 +94,9 @@ func (s *simulation) slowDisk(victim *member) (heal func()) {
 	if !victim.running() {
 		return nothing
 	}
-	most := choose(s.random, 50*time.Millisecond, time.Second, 4*time.Second)
-	return victim.log.inject(func(write func() error) error {
-		time.Sleep(rand.N(most))
-		return write()
-	})
+	p, most := victim.process, choose(s.random, 50*time.Millisecond, time.Second, 4*time.Second)
+	p.log.maxDelay.Store(int64(most))
+	return func() { p.log.maxDelay.Store(0) }
 }
 
 // breakDisk makes a node's appends hang or fail until the node is restarted.

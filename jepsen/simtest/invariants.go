@@ -60,7 +60,7 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 		return
 	}
 	isAhead := last.Term > request.LastLogTerm || last.Term == request.LastLogTerm && last.Index > request.LastLogIndex
-	silence := time.Duration(voter.LastContactMs())*time.Millisecond - time.Since(sent)
+	silence := min(time.Duration(voter.LastContactMs())*time.Millisecond, time.Since(voter.started)) - time.Since(sent)
 	if !isAhead && silence > s.settings.leaderLease()+time.Millisecond {
 		s.violated("%s does not vote for %s, although its leader has been silent for %v", voterID, p.id, silence)
 	}
@@ -105,10 +105,25 @@ func (p *process) installed(i installation) {
 	}
 }
 
+// watchState returns a function which checks that a node's state has not gone back in the meantime.
+func (s *simulation) watchState(id string) (check func()) {
+	found, ok := s.processes.Load(id)
+	if !ok {
+		return nothing
+	}
+	node := member{process: found.(*process)}
+	before := node.status().AppliedIndex
+	return func() {
+		if after := node.status().AppliedIndex; after < before && node.running() {
+			s.violated("%s installs a snapshot that is older than its state: index %d after %d", id, after, before)
+		}
+	}
+}
+
 // wroteSnapshot checks that a snapshot has something new, unless a fault has asked for it.
 func (p *process) wroteSnapshot(index uint64) {
 	p.simulation.count("snapshot")
-	if p.snapshotIndex.Swap(index) == index && p.snapshotRequests.Load() == 0 {
+	if p.snapshotRequests.Load() == 0 && p.snapshotIndex.Swap(index) == index {
 		p.simulation.violated("%s rewrites its snapshot at index %d", p.id, index)
 	}
 	// Snapshots are named after the millisecond, and no disk syncs two in the same one.

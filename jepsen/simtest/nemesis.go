@@ -171,6 +171,7 @@ func (s *simulation) inject(leader *member, chosen ...fault) {
 	s.awaitRecovery(fmt.Sprintf("fault %d (%s)", record.Number, record.Name))
 	enter(history.Recovered)
 	s.clocksWrong.Store(false)
+	s.stateFull.Store(false)
 	// A later snapshot transfer would hide a divergence, but hashing is too slow for every fault.
 	if chosen[0].script != nil {
 		s.compareReplicas()
@@ -197,9 +198,9 @@ func (s *simulation) begin(leader *member, chosen []fault) (heals []func()) {
 	// Half of the faults end during an election, and the others outlast leases and timeouts.
 	if s.random.IntN(2) == 0 {
 		time.Sleep(between(s.random, 0, 25*time.Second))
-		if len(chosen) == 1 && chosen[0].tolerated && !s.await(failoverLimit, s.write) {
-			s.violated("no write succeeds for %v during %s, although a majority is healthy", failoverLimit, chosen[0].name)
-		}
+	}
+	if len(chosen) == 1 && chosen[0].tolerated && s.random.IntN(4) > 0 && !s.await(failoverLimit, s.write) {
+		s.violated("no write succeeds for %v during %s, although a majority is healthy", failoverLimit, chosen[0].name)
 	}
 	return heals
 }
@@ -242,7 +243,7 @@ func (s *simulation) awaitRecovery(after string) (leader *member) {
 	}
 	problem := "a follower does not catch up"
 	if written == 0 {
-		problem = "no write succeeds"
+		problem = fmt.Sprintf("no write succeeds (%s)", s.lastWriteError)
 	}
 	var states []string
 	for _, m := range s.members {

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport"
 )
 
 // voters is the size of the cluster. One more host is free for a node that replaces a member.
@@ -45,6 +46,7 @@ type process struct {
 	id         string
 	endpoint   *simnet.Endpoint
 	log        logStore
+	started    time.Time
 	// mayExit is set by a fault that a watchdog should respond to.
 	mayExit atomic.Bool
 	// isFull means that the state may exceed the quota of this process.
@@ -53,7 +55,7 @@ type process struct {
 	tear atomic.Pointer[func(dir string) error]
 	// leaving is set once the operator has begun to remove the node.
 	leaving *atomic.Bool
-	// snapshotIndex is that of the last snapshot that the process wrote.
+	// snapshotIndex is that of the last snapshot that the process wrote without being asked.
 	snapshotIndex atomic.Uint64
 	// snapshotRequests counts the snapshots that faults have asked for, and that may still be written.
 	snapshotRequests atomic.Int32
@@ -115,7 +117,9 @@ func (s *simulation) startWith(m *member, settings Settings) {
 		// Faults cause more snapshot transfers than the watchdog tolerates. See process.installed.
 		// The default of LogBytes would depend on the free space of the real disk.
 		Limits: cluster.Limits{Installs: 1000, LagInterval: 15 * time.Second, LogBytes: 256 << 20, StateBytes: settings.StateQuota},
-		Logger: slog.New(nodeLog{p}), Fatal: p.fatal, Clock: m.clock,
+		// The default would log the limit of open files on some hosts.
+		ClientLimits: transport.Limits{Connections: 200},
+		Logger:       slog.New(nodeLog{p}), Fatal: p.fatal, Clock: m.clock,
 		WrapLogStore: func(store raft.LogStore) raft.LogStore {
 			p.log.LogStore = store
 			return &p.log
@@ -126,6 +130,7 @@ func (s *simulation) startWith(m *member, settings Settings) {
 		s.abort("%s does not start: %v", m.id, err)
 	}
 	p.Node, m.process = started, p
+	p.started = time.Now()
 	s.processes.Store(m.id, p)
 }
 
@@ -208,7 +213,7 @@ func (p *process) fatal(err error) {
 	case errors.Is(err, cluster.ErrRemoved) && p.leaving.Load():
 	case stuckTransfer, stuckTakeover:
 		p.simulation.count("watchdog-exit")
-	case !p.mayExit.Load():
+	case !p.mayExit.Load() || !strings.Contains(err.Error(), "append to the log store"):
 		p.simulation.violated("%s exits unexpectedly: %v", p.id, err)
 	}
 }

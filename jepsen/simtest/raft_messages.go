@@ -13,15 +13,15 @@ import (
 )
 
 // kind is the type of a Raft message.
-type kind int
+type kind string
 
 const (
-	heartbeat kind = iota
-	appendEntries
-	installSnapshot
-	preVote
-	vote
-	timeoutNow
+	heartbeat       kind = "heartbeat"
+	appendEntries   kind = "AppendEntries"
+	installSnapshot kind = "InstallSnapshot"
+	preVote         kind = "RequestPreVote"
+	vote            kind = "RequestVote"
+	timeoutNow      kind = "TimeoutNow"
 )
 
 // message is a Raft request or its response. from and to are those of the request in both cases.
@@ -138,7 +138,10 @@ func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 
 // InstallSnapshot implements [raft.Transport].
 func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	err := t.call(message{kind: installSnapshot}, id, func() error { return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data) })
+	err := t.call(message{kind: installSnapshot}, id, func() error {
+		defer t.process.simulation.watchState(string(id))()
+		return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
+	})
 	if err == nil && resp.Success {
 		t.process.installed(installation{follower: string(id), term: args.Term, index: args.LastLogIndex})
 	}

@@ -51,7 +51,7 @@ func (o Options) Settings() Settings {
 // draw prefers small limits, which a run reaches often. `holdfast serve` accepts all of them.
 func (s *Settings) draw(random *rand.Rand) {
 	s.Heartbeat = choose(random, 500*time.Millisecond, time.Second, time.Second, 2*time.Second)
-	s.Commit = choose(random, 250*time.Millisecond, time.Second)
+	s.Commit = choose(random, 50*time.Millisecond, 250*time.Millisecond, time.Second)
 	s.SnapshotEntries = choose[uint64](random, 128, 512, 4096)
 	s.SnapshotInterval = choose(random, time.Second, 5*time.Second)
 	s.TrailingLogs = choose(random, 64, 64, 200)

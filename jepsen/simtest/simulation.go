@@ -76,8 +76,8 @@ type simulation struct {
 	background sync.WaitGroup
 	// faulty is set from the beginning of a fault until the cluster has recovered.
 	faulty atomic.Bool
-	// clocksWrong is set while a clock may justify an alarm, and changingMembers while a node is replaced.
-	clocksWrong, changingMembers atomic.Bool
+	// These are set during the faults that justify what would otherwise be a violation.
+	clocksWrong, stateFull, changingMembers atomic.Bool
 
 	// Only the goroutine that injects faults uses these.
 	random                     *rand.Rand
@@ -86,6 +86,7 @@ type simulation struct {
 	operator                   *workload.Client
 	lastID, lastDir, lastFault int
 	lastWrite                  int
+	lastWriteError             string
 	// spareLeader is set while faults must not depose the leader.
 	spareLeader bool
 	// clockLead is the furthest that the clocks of a majority may have been ahead.
@@ -219,9 +220,6 @@ func (s *simulation) shutDown() {
 		s.crash(m)
 	}
 	s.background.Wait()
-	if s.workflows != nil {
-		_ = s.workflows.db.Close() // the file is about to be deleted
-	}
 }
 
 // violated reports a violation and ends the run. It ignores what happens after the end.

@@ -14,11 +14,13 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 )
@@ -43,10 +45,11 @@ func TestMain(m *testing.M) {
 // TestRun is also the process of each run of `jepsen simulate`, because only a test can have a bubble.
 func TestRun(t *testing.T) {
 	options := Options{Seed: 1 + rand.Uint64N(1e9), Duration: time.Hour}
-	host := Host{DataDir: t.TempDir(), SetYields: setYields, Progress: func(time.Duration) {}}
+	host := Host{DataDir: t.TempDir(), SetYields: setYields}
 	var err error
 	if *optionsFlag == "" {
 		options.Dir, err = os.MkdirTemp(traceDir, "simulation-")
+		host.Progress = watchClock(t)
 	} else {
 		err = json.Unmarshal([]byte(*optionsFlag), &options)
 		host.Progress = func(at time.Duration) { fmt.Println(at) }
@@ -73,6 +76,20 @@ func TestRun(t *testing.T) {
 		checkCoverage(t, result.Counts)
 		mustSucceed(t, os.RemoveAll(options.Dir))
 	}
+}
+
+// watchClock panics with all stacks if simulated time stops. `jepsen simulate` watches from outside instead.
+func watchClock(t *testing.T) (progress func(time.Duration)) {
+	var advanced atomic.Bool
+	go func() {
+		for retry.Sleep(t.Context(), 3*time.Minute) {
+			if !advanced.Swap(false) {
+				debug.SetTraceback("all")
+				panic("simulated time has stopped: look for a goroutine that spins, or waits for a sync.Mutex")
+			}
+		}
+	}()
+	return func(time.Duration) { advanced.Store(true) }
 }
 
 // makeRepeatable replaces what would differ between two processes.

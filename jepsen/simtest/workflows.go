@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -47,10 +46,18 @@ type workflowLoad struct {
 }
 
 func newWorkflowLoad(s *simulation) *workflowLoad {
-	db, err := sql.Open("sqlite", filepath.Join(s.DataDir, "effects.db"))
+	// SQLite resolves the path of a file, which differs between runs.
+	db, err := sql.Open("sqlite", fmt.Sprintf("file:/effects-%d?vfs=memdb", s.Seed))
 	s.must(err)
-	// A transaction then waits on a channel instead of in SQLite, which would stop the simulated clock.
-	db.SetMaxOpenConns(1)
+	// One connection keeps the database alive. Transactions wait for the other on a channel, because a wait
+	// inside SQLite would stop the simulated clock.
+	db.SetMaxOpenConns(2)
+	keeper, err := db.Conn(s.ctx)
+	s.must(err)
+	s.background.Go(func() {
+		<-s.ctx.Done()
+		_ = errors.Join(keeper.Close(), db.Close()) // the rows have been read
+	})
 	_, err = db.ExecContext(s.ctx, workflows.EffectsTable)
 	s.must(err)
 	s.must(worksql.CreateTables(s.ctx, db))

@@ -73,7 +73,8 @@ func (s *Simulator) Build(ctx context.Context, dir string) error {
 	if !s.Unrepeatable {
 		// The caller's flags, such as -race or -buildmode=pie, would change the run.
 		tags += ",repeatable"
-		env = append(env, "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w", "CGO_ENABLED=0", "GOGC=400")
+		env = append(env, "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w",
+			"CGO_ENABLED=0", "GOWORK=off", "GOEXPERIMENT=", "GOAMD64=v1", "GOFIPS140=off", "GOGC=400")
 	}
 	build := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", tags, overlay, "-o", s.binary, "./jepsen/simtest")
 	build.Dir = s.root

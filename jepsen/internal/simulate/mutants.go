@@ -70,7 +70,7 @@ var mutants = []mutant{
 		}},
 	},
 	{
-		name: "raft-503", fault: "disk-stall", symptom: "no write succeeds",
+		name: "raft-503", fault: "disk-stall", symptom: "no write succeeds for .*(is stalled|broken-disk)",
 		edits: []variant.Edit{{File: "cluster/watchdog.go", Old: "write != 0 && hangs > limit {", New: `write != 0 && hangs > limit && !removed("raft-503") {`}},
 	},
 	{
@@ -80,7 +80,7 @@ var mutants = []mutant{
 		},
 	},
 	{
-		name: "raft-697", fault: "old-snapshot", symptom: "the same snapshot again and again|panic: log not found",
+		name: "raft-697", fault: "old-snapshot", symptom: "the same snapshot again and again|older than its state|panic: log not found",
 		edits: []variant.Edit{
 			{File: "cluster/internal/raftfix/snapshot_log.go", Old: "log *raft.Log) error {", New: `log *raft.Log) error { if removed("raft-697") { return l.LogStore.GetLog(index, log) }`},
 			{File: "cluster/raft_heartbeats.go", Old: "if log.Intercept(", New: `if !removed("raft-697") && log.Intercept(`},

@@ -56,9 +56,12 @@ func (s *Simulator) Run(ctx context.Context, options simtest.Options, progress f
 	if err != nil {
 		return o, err
 	}
-	if crash := crashLine.Find(output); crash != nil && !exhausted.Match(crash) {
+	if crash := crashLine.Find(output); crash != nil {
 		detail := fmt.Sprintf("%s (the stacks are in %s)", crash, outputFile)
 		o.Violations = append(o.Violations, check.Violation{Sentence: check.NodesStay, Detail: detail, AtNs: int64(o.End)})
+	}
+	if len(o.Violations) > 0 && exhausted.MatchString(o.Violations[0].Detail) {
+		return o, fmt.Errorf("%s: see %s", o.Violations[0].Detail, o.Dir)
 	}
 	result, err := os.ReadFile(filepath.Join(o.Dir, simtest.ResultFile))
 	if err == nil {
@@ -73,7 +76,7 @@ func (s *Simulator) Run(ctx context.Context, options simtest.Options, progress f
 var (
 	crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
 	// exhausted matches the limits of the machine and of the overlay, which say nothing about Holdfast.
-	exhausted = regexp.MustCompile(`out of memory|cannot allocate memory|simulation: `)
+	exhausted = regexp.MustCompile(`out of memory|cannot allocate memory|no space left|too many open files|error: simulation: `)
 )
 
 // execute runs the process. Each line of its output that is a duration reports progress.
