@@ -30,7 +30,7 @@ NPM_NAMES_HELD ?=
 RELEASE_ENV ?= CGO_ENABLED=0 GOFLAGS=-buildvcs=auto
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci ci-full ci-release clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci ci-full ci-release ci-nightly clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -173,6 +173,9 @@ ci-full: ## run all checks on current runtimes, and against the last two release
 
 ci-release: ## run the remaining checks: old runtimes and the programs of earlier releases
 	.ci/run release
+
+ci-nightly: ## simulate 40 hours, with new seeds
+	.ci/run nightly
 
 clean: ## remove build output
 	rm -rf bin dist site

@@ -81,6 +81,8 @@ $(call stage, runtimes-oldest,           shared, release,         binary npm old
 $(call stage, older-releases-python,     shared, release,         binary postgres venv npm)
 
 $(call stage, go-clockless,              idle,   full,            binary buf helm servers)
+$(call stage, simulation,                idle,   full,            jepsen)
+$(call stage, simulation-campaign,       idle,   nightly,         jepsen)
 $(call stage, race-fsm,                  idle,   full,            binary)
 
 $(call stage, faults.upgrade,            paired, full,            jepsen)

@@ -6,7 +6,7 @@ export HOLDFAST_TEST_RELEASES=recent
 export GORACE=atexit_sleep_ms=100
 
 # The tests of these packages use no real clock.
-clockless=(./fsm/... ./api ./jepsen/{simtest,mutants,check} ./internal/core/cron ./internal/testkit/workflowtest ./internal/tools/{apilist,architecture,openapi})
+clockless=(./fsm/... ./api ./jepsen/{simtest,internal/simulate,mutants,check} ./internal/core/cron ./internal/testkit/workflowtest ./internal/tools/{apilist,architecture,openapi})
 
 # This is the README's command, on a machine that has only Go.
 stage-go-test() { .ci/hide all .ci/test ./...; }

@@ -29,7 +29,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: ${{ fromJSON((inputs.full || github.event_name == 'schedule') && '["ci-full", "ci-release"]' || '["ci"]') }}
+        target: ${{ fromJSON(github.event_name == 'schedule' && '["ci-full", "ci-release", "ci-nightly"]' || inputs.full && '["ci-full", "ci-release"]' || '["ci"]') }}
     # .ci/run needs root on Debian, and its tests create namespaces and FUSE mounts.
     container:
       image: golang:1.26-bookworm # the oldest supported Go; the stage go-newest installs the newest

@@ -173,7 +173,7 @@ var rules = []rule{
 		name:        "client is linked with no server, store, log codec or test code",
 		reason:      "users link it into their programs",
 		from:        within("/client"),
-		banned:      either(oursBut(append(words, "/transport/pb", "/transport/wire", "/transport/pipeline", "/client/liveness", "/internal/core/bootclock", "/internal/core/certs", "/internal/core/locks", "/internal/core/retry", "/internal/core/userinput")...), within("github.com/hashicorp", "go.etcd.io/bbolt", "github.com/boltdb/bolt", "testing")),
+		banned:      either(oursBut(append(words, "/transport/pb", "/transport/wire", "/transport/pipeline", "/client/liveness", "/internal/core/bootclock", "/internal/core/certs", "/internal/core/locks", "/internal/core/retry", "/internal/core/simhook", "/internal/core/userinput")...), within("github.com/hashicorp", "go.etcd.io/bbolt", "github.com/boltdb/bolt", "testing")),
 		linked:      true,
 		exampleFrom: "/client", example: "github.com/hashicorp/raft",
 	},
@@ -181,7 +181,7 @@ var rules = []rule{
 		name:        "work is made of the client and the registry's words",
 		reason:      "what its workers do, users can do with the same calls, and they link no server with it",
 		from:        exactly("/work", "/work/internal/leasing", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow"),
-		banned:      oursBut(append(words, "/client", "/work/internal/leasing", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/rehearsal", "/internal/core/locks", "/internal/core/retry", "/internal/core/cron")...),
+		banned:      oursBut(append(words, "/client", "/work/internal/leasing", "/work/internal/slots", "/work/internal/valuecheck", "/work/internal/workflow", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/simhook", "/internal/core/rehearsal", "/internal/core/locks", "/internal/core/retry", "/internal/core/cron")...),
 		exampleFrom: "/work", example: "/decide",
 	},
 	{
@@ -245,7 +245,7 @@ var rules = []rule{
 	{
 		name:        "the client needs grpc and protobuf only",
 		reason:      "every module that it needs becomes one of its users'",
-		from:        exactly("/client", "/client/liveness", "/registry", "/internal/core/rules", "/internal/core/jsontext", "/transport/pb", "/transport/wire", "/transport/pipeline", "/internal/core/bootclock", "/internal/core/certs", "/internal/core/locks", "/internal/core/retry", "/internal/core/userinput"),
+		from:        exactly("/client", "/client/liveness", "/registry", "/internal/core/rules", "/internal/core/jsontext", "/transport/pb", "/transport/wire", "/transport/pipeline", "/internal/core/bootclock", "/internal/core/certs", "/internal/core/locks", "/internal/core/retry", "/internal/core/simhook", "/internal/core/userinput"),
 		banned:      foreignBut("google.golang.org/grpc", "google.golang.org/protobuf", "golang.org/x/sys"),
 		exampleFrom: "/client", example: "github.com/spf13/cobra",
 	},

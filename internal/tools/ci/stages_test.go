@@ -96,7 +96,7 @@ func TestStages(t *testing.T) {
 
 // A function without a row, or a row with a misspelled run, would be a check that never runs.
 func TestStages_MatchTheTable(t *testing.T) {
-	validRow := regexp.MustCompile(`^(setup|(static|shared|idle|paired|alone),(gate|quick|release|(gate )?full( sdk| quick)?))(,|$)`)
+	validRow := regexp.MustCompile(`^(setup|(static|shared|idle|paired|alone),(gate|quick|release|nightly|(gate )?full( sdk| quick)?))(,|$)`)
 	rows := regexp.MustCompile(`(?m)^\$\(call stage, ([^.,]+)\S* +(.*)\)$`)
 	var declared, defined []string
 	for _, row := range rows.FindAllStringSubmatch(readAll(t, checkout, ".ci/stages.mk"), -1) {
