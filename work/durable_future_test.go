@@ -164,6 +164,7 @@ func TestWait_ReportsAContextDeadline(t *testing.T) {
 	}, func(s *scenario) {
 		s.suspends()
 		s.logs("a context deadline does not limit a wait", 1)
+		s.logs("!BADKEY", 0)
 	})
 }
 

@@ -34,7 +34,7 @@ func (c *call) noteDropped(ctx context.Context, name string, err error) {
 		return
 	}
 	if c.pass.returned { // the job may have finished
-		c.run.WarnOnce("call was dropped because its handler has returned: wait for its goroutines", name)
+		c.run.WarnOnce("call was dropped because its handler has returned: wait for its goroutines", "step", name)
 		return
 	}
 	c.run.warnOfDropped([]string{string(s.path.Child(name))})

@@ -147,7 +147,7 @@ func (f *plainFuture) outcome(ctx context.Context, c *call) (outcome *journal.En
 	case err == errInterrupted:
 		err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
 	case err == ErrWaiting && ownDeadline(ctx, c.step.ctx):
-		c.run.WarnOnce("a context deadline does not limit a wait that suspends the job: use work.Select with a work.Timer", f.path.String())
+		c.run.WarnOnce("a context deadline does not limit a wait that suspends the job: use work.Select with a work.Timer", "step", f.path.String())
 	}
 	f.err, f.awaitedIn = err, c.step
 	return outcome, err

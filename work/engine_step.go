@@ -205,7 +205,7 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 func (c *call) warnOfMissingVersion(path journal.Path) {
 	if c.run.worker.versions[c.run.Kind()] == 0 && !c.warnedOfVersion {
 		c.warnedOfVersion = true
-		c.run.WarnOnce("handler has steps and declares no version, so a replay that takes another path is not stopped: use work.HandlerVersion", path.String())
+		c.run.WarnOnce("handler has steps and declares no version, so a replay that takes another path is not stopped: use work.HandlerVersion", "step", path.String())
 	}
 }
 

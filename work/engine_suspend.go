@@ -302,7 +302,7 @@ func (p *pass) suspend(parking *parking) {
 	for w := range p.waits {
 		p.branchWaited = p.branchWaited || w.inBranch
 		if w.besideStep != "" {
-			p.run.WarnOnce("a goroutine of a step suspends the job, so the step's function runs again: put its own work into an inner step", w.besideStep.String())
+			p.run.WarnOnce("a goroutine of a step suspends the job, so the step's function runs again: put its own work into an inner step", "step", w.besideStep.String())
 		}
 	}
 	// A lenient job gets ErrWaiting at once. If that may have canceled a branch, its next attempt finds out.

@@ -168,6 +168,7 @@ func TestStrict_WorkerWarnsOnceOfAHandlerWithoutAVersion(t *testing.T) {
 	}, func(s *scenario) {
 		s.completes("<nil>")
 		s.logs("declares no version", 1)
+		s.logs("step=a", 1)
 	})
 }
 
