@@ -39,7 +39,8 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(runCommand(), checkCommand(), soakCommand(), simulateCommand(), mutantsCommand(), lookCommand(), workerCommand(), tellerCommand(), listenerCommand(), workflowsCommand())
+	root.AddCommand(runCommand(), checkCommand(), soakCommand(), simulateCommand(), mutantsCommand(), lookCommand())
+	root.AddCommand(workerCommand(), tellerCommand(), listenerCommand(), workflowsCommand(), soakWorkerCommand())
 	for _, cmd := range root.Commands() {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { flag.Value = config.Decimal(flag.Value) })
 	}

@@ -239,22 +239,36 @@ Exit codes are the same as for run.`,
 func soakCommand() *cobra.Command {
 	var f runFlags
 	var each time.Duration
+	var continuous continuousFlags
 	cmd := &cobra.Command{
 		Use:   "soak",
-		Short: "Repeat runs with consecutive seeds until one fails",
+		Short: "Repeat runs with consecutive seeds until one fails, or keep one cluster for hours",
 		Long: `Repeats runs with consecutive seeds until --time has elapsed or a run does not pass.
 Each run has its own cluster, which bounds memory, disk use and checking time. The
 directories of passing runs are removed unless --dir or --keep is given. Exit codes
 are the same as for run.
 
+With --continuous, it keeps one cluster instead: three nodes with TLS, workers in Go,
+Python and TypeScript, an archive, an outbox, retention, backups and faults. It exits
+with 1 on a violation, or if memory, goroutines, descriptors or data directories grow.
+It exits with 2 if it is interrupted, or lasts less than ten minutes after the warm-up.
+Its report is always kept. Of the other flags, only --time, --seed, --dir and --keep
+apply. See docs/design/soak-test.md.
+
 ` + choices(),
 		Example: "  go run ./jepsen soak --time 8h\n" +
+			"  go run ./jepsen soak --continuous --time 20m --dir /tmp/soak\n" +
 			"  go run ./jepsen soak --time 1h --nemesis snapshot,fsync-fail,fsync-hang,powerloss",
 		Args: cobra.NoArgs,
 	}
 	f.bind(cmd, 8*time.Hour)
 	cmd.Flags().DurationVar(&each, "each", 2*time.Minute, "duration of each run")
+	continuous.bind(cmd)
+	cmd.PreRunE = continuous.rejectUnused
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if continuous.enabled {
+			return continuous.run(cmd, &f)
+		}
 		return f.with(cmd, func(ctx context.Context) error { return f.soak(ctx, each) })
 	}
 	return cmd

@@ -24,6 +24,9 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"seconds": func(ms float64) float64 { return ms / 1000 },
 }).Parse(pageText))
 
+// Style returns the style sheet, for the other pages of the harness.
+func Style() template.CSS { return template.CSS(style) }
+
 // Write writes the page of a run. config is shown as it is.
 func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts check.Verdicts, counts coverage.Counts) error {
 	drawn := newPicture(h)
@@ -50,7 +53,7 @@ func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts che
 		Ops        int
 	}{
 		// The JSON encoder writes no "<", so the data cannot end its element.
-		Style: template.CSS(style), Script: template.JS(script), Data: template.JS(data), Config: string(config),
+		Style: Style(), Script: template.JS(script), Data: template.JS(data), Config: string(config),
 		Verdicts: verdicts, Violations: found, Met: counts, Undecided: verdicts.Undecided(),
 		Errors: countErrors(h), Faults: faultSpans(h), Notes: h.Notes, Ops: len(h.Ops),
 	})
