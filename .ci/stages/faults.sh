@@ -64,6 +64,25 @@ stage-sdk-faults() {
 	inject --workload workflows --time 20s --nemesis kill,pause,partition
 }
 
+# A planted leak must fail the soak test, in each measure that it affects and without a violation.
+stage-soak-leak() {
+	local status=0 log=$scratch/soak-leak.log measure
+	use_sdk_workers
+	"$scratch/jepsen" soak --continuous --plant-leak --time 100s --warm-up 10s --rate 6 \
+		--dir "$(mktemp -d "$scratch/soak-leak.XXXXXX")" >"$log" || status=$?
+	cat "$log"
+	if [ "$status" != 1 ] || grep -q '^violation:' "$log"; then
+		echo "the soak test must exit with 1, and only because of growth; it exited with $status" >&2
+		return 1
+	fi
+	for measure in 'n1 '{'live heap',goroutines,descriptors,'data directory'} {go,python,typescript}'-worker1 live heap'; do
+		if ! grep -q "^growth: $measure:" "$log"; then
+			echo "the soak test has missed the planted leak in: $measure" >&2
+			return 1
+		fi
+	done
+}
+
 # The harness tries one seed after another until it catches a mutant.
 stage-mutants() {
 	"$scratch/jepsen" mutants --quick | tee "$scratch/mutants.log"
