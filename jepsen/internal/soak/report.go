@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -37,7 +38,7 @@ type page struct {
 	Charts []chart
 }
 
-type chart struct{ Title, Top, Points string }
+type chart struct{ Title, Top, Median, Points string }
 
 func (r *Result) write(dir string) error {
 	var html bytes.Buffer
@@ -60,26 +61,34 @@ func newPage(r *Result) *page {
 	}
 	p.End = r.Samples[len(r.Samples)-1].At
 	forEachMeasure(r.Samples[0], func(source, measure string) {
-		p.addChart(source+" "+measure, measure, func(sample Sample) measures { return sample.Usage[source] })
+		p.addChart(source+" "+measure, measure, linear, func(sample Sample) measures { return sample.Usage[source] })
 	})
 	for _, measure := range []string{"submit latency, median", "submit latency, p99", "workflow latency, median", "workflow latency, p99"} {
-		p.addChart(measure+" (ms)", measure, func(sample Sample) measures { return sample.LatencyMs })
+		// On a linear scale, one outage would flatten the rest.
+		p.addChart(measure+" (ms, log scale)", measure, math.Log1p, func(sample Sample) measures { return sample.LatencyMs })
 	}
 	return p
 }
 
-func (p *page) addChart(title, measure string, source func(Sample) measures) {
+func linear(value float64) float64 { return value }
+
+func (p *page) addChart(title, measure string, scale func(float64) float64, source func(Sample) measures) {
 	top := 1.0
 	for _, sample := range p.Samples {
 		top = max(top, source(sample)[measure])
 	}
 	var points strings.Builder
+	var values []float64
 	for _, sample := range p.Samples {
 		if value, ok := source(sample)[measure]; ok {
-			fmt.Fprintf(&points, "%s,%.1f ", p.X(sample.At), plotHeight*(1-value/top))
+			values = append(values, value)
+			fmt.Fprintf(&points, "%s,%.1f ", p.X(sample.At), plotHeight*(1-scale(value)/scale(top)))
 		}
 	}
-	p.Charts = append(p.Charts, chart{Title: title, Top: format(measure, top), Points: points.String()})
+	if len(values) == 0 {
+		return
+	}
+	p.Charts = append(p.Charts, chart{Title: title, Top: format(measure, top), Median: format(measure, median(values)), Points: points.String()})
 }
 
 // X returns the horizontal position of a time.
