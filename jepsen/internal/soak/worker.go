@@ -49,7 +49,8 @@ func RunWorker(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer database.Close()
-	worker := work.NewWorker(cluster, work.WithConcurrency(4), work.WithLeaseTTL(leaseTTL))
+	// The journals of jobs that finish elsewhere would take a day to fill the default cache.
+	worker := work.NewWorker(cluster, work.WithConcurrency(4), work.WithLeaseTTL(leaseTTL), work.WithJournalCache(64<<10))
 	work.HandleWith(worker, childKind, uppercase, work.HandlerVersion(1))
 	work.HandleWorkflow(worker, orderKind("go"), func(ctx context.Context, run *work.Run, id string) (string, error) {
 		return order(ctx, run, database, id)

@@ -1,6 +1,9 @@
 // The TypeScript worker of the soak test. jepsen/internal/soak/worker.go does the same in Go.
+import { once } from "node:events";
+import { Session } from "node:inspector";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Worker } from "node:worker_threads";
 import { Holdfast } from "holdfast-sdk";
 import pg from "pg";
 
@@ -37,15 +40,46 @@ app.workflow("order-typescript", async (run, id: string) => {
   });
 });
 
-function printMeasures(): void {
+interface Usage {
+  heap: number;
+  resources: number;
+}
+
+/** Measures the calling thread. Its source also runs in the SDK's thread, so it may use only globals. */
+function measureThread(): Usage {
   if (!globalThis.gc) throw new Error("run node with --expose-gc");
   // The second collection waits until the buffers that the first has found are freed.
   globalThis.gc();
   globalThis.gc();
   const { heapUsed, external } = process.memoryUsage();
-  const measures = { "live heap": heapUsed + external, "active resources": process.getActiveResourcesInfo().length };
+  return { heap: heapUsed + external, resources: process.getActiveResourcesInfo().length };
+}
+
+function printMeasures(main: Usage, sdk: Usage): void {
+  const measures = { "live heap": main.heap + sdk.heap, "active resources": main.resources + sdk.resources };
   process.stdout.write(`${JSON.stringify(measures)}\n`);
 }
 
-createInterface(process.stdin).on("line", printMeasures);
+/** The SDK holds its leases and connections in a thread with its own heap, which only the inspector can reach. */
+async function serveMeasures(): Promise<void> {
+  const inspector = new Session();
+  inspector.connect();
+  const online = once(process, "worker").then(([worker]) => once(worker as Worker, "online"));
+  const attached = once(inspector, "NodeWorker.attachedToWorker");
+  inspector.post("NodeWorker.enable", { waitForDebuggerOnStart: false });
+  const [thread] = (await attached) as [{ params: { sessionId: string } }];
+  await online;
+  const params = { expression: `(${measureThread.toString()})()`, returnByValue: true };
+  const message = JSON.stringify({ id: 1, method: "Runtime.evaluate", params });
+
+  inspector.on("NodeWorker.receivedMessageFromWorker", (event) => {
+    const response = JSON.parse(event.params.message) as { result: { result: { value: Usage } } };
+    printMeasures(measureThread(), response.result.result.value);
+  });
+  createInterface(process.stdin).on("line", () => {
+    inspector.post("NodeWorker.sendMessageToWorker", { sessionId: thread.params.sessionId, message });
+  });
+}
+
+void serveMeasures();
 await app.work({ concurrency: 4, leaseTtlMs: Number(process.env.LEASE_TTL_MS), exit: true });
