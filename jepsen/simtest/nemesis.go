@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -243,7 +244,7 @@ func (s *simulation) awaitRecovery(after string) (leader *member) {
 	}
 	problem := "a follower does not catch up"
 	if written == 0 {
-		problem = fmt.Sprintf("no write succeeds (%s)", s.lastWriteError)
+		problem = fmt.Sprintf("no write succeeds (%s)", cmp.Or(s.lastWriteError, "no leader serves"))
 	}
 	var states []string
 	for _, m := range s.members {
