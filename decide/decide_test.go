@@ -523,7 +523,10 @@ func TestAppendEvent_OnlyAnUnfencedOneFollowsContinueAsNew(t *testing.T) {
 	wantCode(t, err, registry.CodeFenced)
 
 	continueBeforeNextCommit()
+	s.log.commands = nil
 	s.must(s.AppendEvent(t.Context(), "p", appendNote(`"unfenced"`, ""), nil))
+	// An append that is decided again would also reach the new generation.
+	s.equal("commands for the append and the continue", len(s.log.commands), 2)
 	events, err := s.RecentEvents(t.Context(), "p", 10, registry.PageRequest{})
 	if err != nil || len(events.Items) != 1 || string(events.Items[0].Payload) != `"unfenced"` {
 		t.Errorf("the new generation has the events %+v, %v", events, err)
