@@ -18,7 +18,11 @@ type guarantee struct {
 	tests, checks []mark
 }
 
-var guaranteeHeading = regexp.MustCompile(`(?m)^#+ ((G\d+)\b.*)$`)
+var (
+	validHeading = regexp.MustCompile(`^### ((G\d+) .+)$`)
+	// intendedHeading also matches near misses, whose guarantees would otherwise need no test.
+	intendedHeading = regexp.MustCompile(`(?m)^(?:### |#.*\bG\d).*$`)
+)
 
 func readGuarantees(repository fs.FS) ([]*guarantee, error) {
 	text, err := fs.ReadFile(repository, guaranteesPath)
@@ -26,7 +30,11 @@ func readGuarantees(repository fs.FS) ([]*guarantee, error) {
 		return nil, fmt.Errorf("%w: run 'make generate' in the root of the repository", err)
 	}
 	var guarantees []*guarantee
-	for _, groups := range guaranteeHeading.FindAllStringSubmatch(string(text), -1) {
+	for _, heading := range intendedHeading.FindAllString(string(text), -1) {
+		groups := validHeading.FindStringSubmatch(heading)
+		if groups == nil {
+			return nil, fmt.Errorf(`%s: malformed heading %q: write one such as "### G2 Fencing"`, guaranteesPath, heading)
+		}
 		g := &guarantee{id: groups[2], heading: groups[1]}
 		if slices.ContainsFunc(guarantees, func(other *guarantee) bool { return other.id == g.id }) {
 			return nil, fmt.Errorf("%s has %s twice: give the new guarantee a free number", guaranteesPath, g.id)

@@ -115,6 +115,11 @@ func TestGenerate_RejectsMistakes(t *testing.T) {
 	for name, test := range map[string]struct{ file, text, want string }{
 		"new guarantee":       {guaranteesPath, "### G1 A\n### G2 B\n### G3 C\n", "G3 has no test"},
 		"repeated number":     {guaranteesPath, "### G1 A\n### G2 B\n### G2 C\n", "has G2 twice"},
+		"heading in bold":     {guaranteesPath, "## **G1** A\n", "malformed heading"},
+		"no number":           {guaranteesPath, "### A\n", "malformed heading"},
+		"skip in Go":          {"x_test.go", "// MARK G1.\nfunc TestX(t *testing.T) {\n\tt.Skip()", "is skipped"},
+		"skip in Python":      {"sdk/test_x.py", "@pytest.mark.skip\n# MARK G1.\ndef test_x():", "is skipped"},
+		"skip in TypeScript":  {"x.test.ts", "// MARK G1.\ntest(\"x\", { skip: true }, f);", "is skipped"},
 		"unknown guarantee":   {"x_test.go", "\n// MARK G1, G3.\n" + goTest, "x_test.go:2: unknown guarantee G3"},
 		"above a helper":      {"x_test.go", "// MARK G1.\nfunc helper() {}", "x_test.go:1: misplaced"},
 		"above TestMain":      {"x_test.go", "// MARK G1.\nfunc TestMain(m *testing.M) {}", "misplaced"},

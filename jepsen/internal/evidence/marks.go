@@ -27,6 +27,8 @@ var (
 	validMark = regexp.MustCompile(`^\s*(?://|#) Covers (G\d+(?:, G\d+)*)\.$`)
 	// intendedMark also matches near misses, which would otherwise be dropped silently.
 	intendedMark = regexp.MustCompile(`(?i)(?://|#|\*)\s*covers:?\s+G\d`)
+	// skip matches the usual ways to disable a test, in the lines around its name.
+	skip = regexp.MustCompile(`\bt\.Skip|\bmark\.(?:skip|xfail)\b|\b(?:skip|todo):`)
 )
 
 // declarations lists what a mark may precede. The first group of line is the name, and the second
@@ -80,6 +82,9 @@ func marksIn(file, source string) ([]mark, error) {
 		m := mark{file: file, line: i + 1}
 		if err := m.parse(line, lines[i+1]); err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", m.file, m.line, err)
+		}
+		if slices.ContainsFunc(lines[max(0, i-1):i+3], skip.MatchString) {
+			return nil, fmt.Errorf("%s:%d: the marked test is skipped: enable it, or mark another test", m.file, m.line)
 		}
 		marks = append(marks, m)
 	}
