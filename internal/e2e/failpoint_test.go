@@ -270,6 +270,7 @@ func (s *crashSite) crash(t *testing.T, c crash) {
 // TestALeaderThatHangsWhileItSendsASnapshotIsReplaced stops the leader where a
 // follower has begun to read a snapshot from it. The other follower needs the
 // vote of that one.
+// Covers G12.
 func TestALeaderThatHangsWhileItSendsASnapshotIsReplaced(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
