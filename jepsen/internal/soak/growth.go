@@ -9,6 +9,9 @@ import (
 // minSamples gives each quarter three samples, so that one outlier cannot be its median.
 const minSamples = 12
 
+// maxCacheRise is the most that a filling cache can explain, in multiples of the tolerance.
+const maxCacheRise = 10
+
 // tolerance returns the rise of a measure that pools and caches can explain.
 func tolerance(measure string) float64 {
 	switch measure {
@@ -30,7 +33,7 @@ func grows(values []float64, tolerance float64) bool {
 	// A bounded cache levels off, whereas a steady leak has two thirds of its rise still to come.
 	wholeRise := median(last) - median(first)
 	lateRise := median(last) - median(second)
-	return lateRise >= wholeRise/4
+	return lateRise >= wholeRise/4 || wholeRise > maxCacheRise*tolerance
 }
 
 func quarter[T any](values []T, index int) []T {

@@ -65,6 +65,9 @@ func Run(ctx context.Context, options Options) (*Result, error) {
 }
 
 func (s *soak) run(ctx context.Context) error {
+	if least := max(s.WarmUp+minMeasuredTime, s.FaultEvery/2); s.Time < least {
+		fmt.Fprintf(s.Progress, "this run can fail but is too short to pass: these settings need a --time above %v\n", least)
+	}
 	if err := s.deploy(ctx); err != nil {
 		return err
 	}
