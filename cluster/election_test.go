@@ -75,6 +75,12 @@ func TestElection_CandidateVotesWhenLeaderIsSilent(t *testing.T) {
 		if state := candidate.raft.State(); state != raft.Candidate {
 			t.Fatalf("the target of the transfer is a %v, want a candidate", state)
 		}
+		transport(first).mute.Store(true)
+		c.eventually("the candidate no longer names the second leader", func() bool {
+			leader, _, _ := candidate.Leader()
+			return leader == ""
+		})
+		transport(first).mute.Store(false)
 		transport(candidate).mute.Store(false)
 		term := second.raft.CurrentTerm()
 		c.eventually("the first leader is elected again", func() bool { return first.leader.isServing() && first.raft.CurrentTerm() > term })

@@ -50,6 +50,10 @@ func (r *localRaft) member(id string) (addr string, voter, ok bool) {
 
 // leaderID returns "" if this node knows of no leader.
 func (r *localRaft) leaderID() string {
+	// Raft forgets a silent leader when a follower's timeout passes, but never while it is a candidate.
+	if r.State() == raft.Candidate && r.sinceContact(r.opened) > r.ReloadableConfig().HeartbeatTimeout {
+		return ""
+	}
 	_, id := r.LeaderWithID()
 	return string(id)
 }
