@@ -109,8 +109,10 @@ func simulationChoices() string {
 // check runs before the build, which takes long.
 func (f *simulateFlags) check() error {
 	switch {
-	case f.Duration < time.Minute || f.Duration > maxSimulatedTime:
-		return fmt.Errorf("--time must be from %v to %v: use --runs to simulate more", time.Minute, maxSimulatedTime)
+	case f.Duration < time.Minute:
+		return errors.New("--time must be at least 1m")
+	case f.Duration > maxSimulatedTime:
+		return fmt.Errorf("--time must be at most %v: use --runs to simulate more", maxSimulatedTime)
 	case f.Runs < 1 || f.Runs > maxRuns:
 		return fmt.Errorf("--runs must be from 1 to %d", maxRuns)
 	case f.Parallel < 1 || f.Parallel > maxParallel:
@@ -161,7 +163,7 @@ func (f *simulateFlags) simulate(ctx context.Context) (err error) {
 func (f *simulateFlags) conclude() error {
 	counts := simtest.Situations(f.Counts)
 	writeCovered(f.Out, counts)
-	if missed := counts.Missed(); len(missed) > 0 {
+	if missed := counts.Missed(); len(missed) > 0 && f.Passed > 0 {
 		fmt.Fprintln(f.Out, "not covered:", strings.Join(missed, ", "))
 	}
 	fmt.Fprintf(f.Out, "%v simulated: %d passed, %d failed, %d inconclusive\n", f.Simulated.Round(time.Second), f.Passed, len(f.Failed), len(f.Inconclusive))

@@ -2,12 +2,16 @@ package simtest
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"hash/crc32"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // invariants holds what the nodes have done so far, for the checks that run while they do it.
@@ -51,8 +55,8 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 		return
 	}
 	voter := found.(*process)
-	leader, _, _ := voter.Leader()
-	if voter.exited() || leader == "" || leader == voterID || voter.CurrentTerm() >= request.Term {
+	// While an append is in flight or has failed, Raft's log is longer than the stored one.
+	if voter.exited() || voter.Writes() || voter.mayExit.Load() || voter.CurrentTerm() >= request.Term {
 		return
 	}
 	var last raft.Log
@@ -88,8 +92,37 @@ func (p *process) leads(term uint64) {
 	case "":
 		s.invariants.leaders[term] = p.id
 		s.count("new-leader")
+		// A node can lead before its start has returned.
+		if started, _ := s.processes.Load(p.id); started == p {
+			go s.checkReads(p, term)
+		}
 	default:
 		s.violated("term %d has two leaders: %s and %s", term, first, p.id)
+	}
+}
+
+// checkReads makes a write as soon as a new leader serves, and reads it from any node that does not
+// know yet that it has been deposed.
+func (s *simulation) checkReads(leader *process, term uint64) {
+	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+	defer cancel()
+	id := fmt.Sprint("term-", term)
+	written := s.await(time.Second, func() bool {
+		_, err := leader.RegisterProcess(ctx, registration(id).Registration)
+		return err == nil
+	})
+	if !written {
+		return
+	}
+	for _, found := range s.processes.Range {
+		other := found.(*process)
+		if _, _, serves := other.Leader(); !serves || other == leader || other.exited() {
+			continue
+		}
+		s.count("deposed-read")
+		if _, err := other.GetProcess(ctx, id); errors.Is(err, registry.ErrNotFound) {
+			s.violated("a read from %s misses a write that %s has acknowledged in term %d", other.id, leader.id, term)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -125,7 +126,12 @@ func Run(options Options, host Host) (Result, error) {
 	main.Wait()
 	// Let the timeouts of abandoned calls expire.
 	time.Sleep(5 * time.Minute)
-	return s.result, trace.close()
+	if trace.failed.Load() {
+		for _, m := range s.members {
+			err = errors.Join(err, os.CopyFS(filepath.Join(s.Dir, m.id), os.DirFS(m.dir)))
+		}
+	}
+	return s.result, errors.Join(err, trace.close())
 }
 
 // run is the main goroutine of a run.

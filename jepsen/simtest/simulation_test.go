@@ -67,7 +67,7 @@ func TestRun(t *testing.T) {
 	mustSucceed(t, err)
 	mustSucceed(t, os.WriteFile(filepath.Join(options.Dir, ResultFile), text, 0o640))
 
-	trace, err := ReadTrace(options.Dir)
+	trace, err := ReadTrace(options.Dir, 0)
 	mustSucceed(t, err)
 	if len(trace.Violations) > 0 {
 		t.Fatalf("the trace leads to a violation:\n%s", strings.Join(trace.Tail, "\n"))

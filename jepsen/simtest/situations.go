@@ -17,6 +17,7 @@ var situations = [][2]string{
 	{"unknown-outcome", "recorded writes whose outcome stayed unknown"},
 	{"fenced-write", "writes that were rejected because their lease had a new owner"},
 	{"new-leader", "terms that had a leader"},
+	{"deposed-read", "reads from a node that still served after its successor's first write"},
 	{"snapshot", "snapshots that were written"},
 	{"snapshot-sent", "snapshots that a follower received"},
 	{"torn-append", "appends of which a crash left only some parts"},

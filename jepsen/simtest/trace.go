@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
@@ -30,7 +31,8 @@ const violationPrefix = "VIOLATION: "
 // trace writes the faults, the nodes' log lines and the violations to a file, unbuffered because a node
 // may panic. Network writes and applied entries are too many, so the file has only their running hash.
 type trace struct {
-	began time.Time
+	began  time.Time
+	failed atomic.Bool
 
 	mu           sync.Mutex
 	file, events *os.File
@@ -63,7 +65,10 @@ func (t *trace) write(file *os.File, line []byte) {
 	}
 }
 
-func (t *trace) violation(text string) { t.printf("%s%s", violationPrefix, text) }
+func (t *trace) violation(text string) {
+	t.failed.Store(true)
+	t.printf("%s%s", violationPrefix, text)
+}
 
 func (t *trace) wrote(link simnet.Link, data []byte) {
 	t.event("write "+link.From.String()+" "+link.To.String(), data)
@@ -115,11 +120,8 @@ type Trace struct {
 	End  time.Duration
 }
 
-// ChecksHold is the sentence of the violations in a trace.
-const ChecksHold check.Sentence = "the simulation's checks hold"
-
-// ReadTrace reads the trace in the directory of a run.
-func ReadTrace(dir string) (t Trace, _ error) {
+// ReadTrace reads the trace in the directory of a run. Unless until is 0, the tail has no later lines.
+func ReadTrace(dir string, until time.Duration) (t Trace, _ error) {
 	const tailLines, maxLine = 60, 16 << 20
 	file, err := os.Open(filepath.Join(dir, TraceFile))
 	if err != nil {
@@ -135,12 +137,12 @@ func ReadTrace(dir string) (t Trace, _ error) {
 		if err != nil {
 			return t, fmt.Errorf("%s: %w", file.Name(), err)
 		}
-		if len(t.Violations) == 0 {
+		if len(t.Violations) == 0 && (until == 0 || at <= until) {
 			t.Tail = append(t.Tail[max(0, len(t.Tail)+1-tailLines):], lines.Text())
 			t.End = at
 		}
 		if detail, ok := strings.CutPrefix(text, violationPrefix); ok {
-			t.Violations = append(t.Violations, check.Violation{Sentence: ChecksHold, Detail: detail, AtNs: int64(at)})
+			t.Violations = append(t.Violations, check.Violation{Sentence: "a check has failed", Detail: detail, AtNs: int64(at)})
 		}
 	}
 	t.Hash = fmt.Sprintf("%.8x", sum.Sum(nil))

@@ -27,9 +27,12 @@ type Toolchain struct {
 
 // Installed returns the toolchain that the go command selects in the working directory.
 func Installed(ctx context.Context) (t Toolchain, _ error) {
-	output, err := exec.CommandContext(ctx, "go", "env", "-json").Output()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "go", "env", "-json")
+	cmd.Stderr = &stderr
+	output, err := cmd.Output()
 	if err != nil {
-		return t, fmt.Errorf("go env: %w", err)
+		return t, fmt.Errorf("go env: %w\n%s", err, stderr.String())
 	}
 	err = json.Unmarshal(output, &t)
 	return t, err

@@ -76,7 +76,7 @@ var mutants = []mutant{
 	{
 		name: "raft-696", fault: "stuck-transfer", symptom: "no write succeeds",
 		edits: []variant.Edit{
-			{File: "cluster/alarm_store.go", Old: "raiseFatal(watchdog string, err error) {", New: `raiseFatal(watchdog string, err error) { if removed("raft-696") && watchdog != watchdogAppend { return }`},
+			{File: "cluster/alarm_store.go", Old: "raiseFatal(watchdog string, err error) {", New: `raiseFatal(watchdog string, err error) { if removed("raft-696") && bytes.HasPrefix([]byte(err.Error()), []byte("raft has rejected")) { return }`},
 		},
 	},
 	{

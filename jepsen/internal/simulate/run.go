@@ -46,7 +46,13 @@ func (s *Simulator) Run(ctx context.Context, options simtest.Options, progress f
 	if ctx.Err() != nil {
 		return o, ctx.Err()
 	}
-	if o.Trace, err = simtest.ReadTrace(o.Dir); err != nil {
+	exit = cmp.Or(exit, o.readResult())
+	// The history is checked at the end, but its violations have their own times.
+	var until time.Duration
+	if found := o.Verdicts.Violations(); len(found) > 0 {
+		until = time.Duration(found[0].AtNs)
+	}
+	if o.Trace, err = simtest.ReadTrace(o.Dir, until); err != nil {
 		return o, fmt.Errorf("%w: see %s", cmp.Or(exit, err), outputPath)
 	}
 	if s.Unrepeatable {
@@ -63,20 +69,24 @@ func (s *Simulator) Run(ctx context.Context, options simtest.Options, progress f
 	if len(o.Violations) > 0 && exhausted.MatchString(o.Violations[0].Detail) {
 		return o, fmt.Errorf("%s: see %s", o.Violations[0].Detail, o.Dir)
 	}
-	result, err := os.ReadFile(filepath.Join(o.Dir, simtest.ResultFile))
-	if err == nil {
-		err = json.Unmarshal(result, &o.Result)
-	}
-	if err := cmp.Or(exit, err); err != nil && len(o.Violations) == 0 {
-		return o, fmt.Errorf("%w: see %s", err, outputPath)
+	if exit != nil && len(o.Violations) == 0 {
+		return o, fmt.Errorf("%w: see %s", exit, outputPath)
 	}
 	return o, nil
 }
 
+func (o *Outcome) readResult() error {
+	text, err := os.ReadFile(filepath.Join(o.Dir, simtest.ResultFile))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, &o.Result)
+}
+
 var (
 	crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
-	// exhausted matches the limits of the machine and of the overlay, which say nothing about Holdfast.
-	exhausted = regexp.MustCompile(`out of memory|cannot allocate memory|no space left|too many open files|error: simulation: `)
+	// exhausted matches the limits of the machine, the overlay and the checkers, which say nothing about Holdfast.
+	exhausted = regexp.MustCompile(`out of memory|cannot allocate memory|no space left|too many open files|error: simulation: |^a checker is undecided`)
 )
 
 // execute runs the process. Each line of its output that is a duration reports progress.
@@ -131,7 +141,9 @@ func (o Outcome) WriteReport(notes ...string) (string, error) {
 	if len(verdicts.Violations()) == 0 {
 		verdicts = append(verdicts, check.Verdict{Checker: "simulation", Checked: "the nodes, jobs and orders during the run", Violations: o.Violations})
 	}
+	situations := simtest.Situations(o.Counts)
 	if len(o.Violations) > 0 {
+		situations = nil // a run that ends early has not counted all of them
 		notes = slices.Concat(notes, []string{"These lines of " + simtest.TraceFile + " lead to the first violation:"}, o.Tail)
 	}
 	for _, note := range notes {
@@ -145,6 +157,6 @@ func (o Outcome) WriteReport(notes ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	err = report.Write(file, settings, h, verdicts, simtest.Situations(o.Counts))
+	err = report.Write(file, settings, h, verdicts, situations)
 	return file.Name(), errors.Join(err, file.Close())
 }
