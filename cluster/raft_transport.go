@@ -68,6 +68,7 @@ func (w *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 
 // AppendEntriesPipeline implements [raft.Transport] by disabling pipelining. A pipeline can stall
 // forever while heartbeats succeed (hashicorp/raft issue 612). Batching makes up for it.
+// A pipeline would also bypass AppendEntries, and so commit entries that the leader has not stored.
 func (w *watchedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
