@@ -241,7 +241,7 @@ func (n *Node) Leader() (id, addr string, self bool) {
 }
 
 // LeaderChanged returns a channel that is closed when the known leader changes or is lost, and when
-// this node starts or stops serving as leader.
+// this node starts or stops serving as leader. A candidate forgets a silent leader without closing it.
 func (n *Node) LeaderChanged() <-chan struct{} { return n.leader.changes() }
 
 // HasPeers reports whether the cluster has other members, as far as this node knows.

@@ -66,3 +66,10 @@ jobs:
       - name: Logs of all stages
         if: always()
         run: tail -n +1 .git/ci/*.log
+      # Another kind of CPU may not repeat a seed.
+      - name: Reports of the failed simulations
+        if: failure() && matrix.target == 'ci-nightly'
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: failed-simulations
+          path: /tmp/holdfast-jepsen-*/seed-*
