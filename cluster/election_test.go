@@ -51,6 +51,7 @@ func TestElection_VoteIsGrantedWhenLeaderIsSilent(t *testing.T) {
 func TestElection_CandidateVotesWhenLeaderIsSilent(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *Config) {
+			noRecords(config) // a further entry would leave the second node behind, and unable to win
 			config.Transport = &lossyTransport{NetworkTransport: config.Transport.(*raft.NetworkTransport)}
 			config.Timing.Heartbeat, config.Timing.Election = 2*time.Second, 2*time.Second
 		})
