@@ -12,6 +12,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/httpapi"
 )
@@ -36,8 +38,21 @@ type args = map[string]any
 
 var wordStart = regexp.MustCompile(`\B[A-Z]`)
 
-// post calls a method. Members that are nil count as absent.
-func post[T any](ctx context.Context, r httpRegistry, method string, request args) (answer T, err error) {
+// post calls a method, and retries as the Go client does while the node is overloaded. For example, a
+// stall of the machine fails the clock check of a prune.
+func post[T any](ctx context.Context, r httpRegistry, method string, request args) (T, error) {
+	waiting, cancel := context.WithTimeout(ctx, nodetest.Patience)
+	defer cancel()
+	for failures := 1; ; failures++ {
+		answer, err := postOnce[T](ctx, r, method, request)
+		if registry.CodeOf(err) != registry.CodeOverloaded || !retry.Sleep(waiting, retry.Delay(registry.AsError(err), failures)) {
+			return answer, err
+		}
+	}
+}
+
+// postOnce sends one request. Fields that are nil count as absent.
+func postOnce[T any](ctx context.Context, r httpRegistry, method string, request args) (answer T, err error) {
 	if r.operations != nil {
 		name := strings.ToLower(wordStart.ReplaceAllString(method, "_$0"))
 		*r.operations = append(*r.operations, args{name: request})
