@@ -66,10 +66,13 @@ func TestAnotherCATakesOver(t *testing.T) {
 			}
 		}
 	}
-	await("the new CA does not count", func() bool {
-		_, err := s.dial(t, 0, fresh).ClusterStatus(ctx)
-		return err == nil
-	})
+	// A node that has not loaded both CAs would reject the file with only the new one.
+	for i, peer := range s.Peers {
+		await("the new CA does not count on "+peer.ID, func() bool {
+			_, err := s.dial(t, i, fresh).ClusterStatus(ctx)
+			return err == nil
+		})
+	}
 	if _, err := old.ClusterStatus(ctx); err != nil {
 		t.Errorf("the old CA does not count any more: %v", err)
 	}
