@@ -88,6 +88,8 @@ type snapshotter struct {
 	log     *watchedLog
 	// verifyNow wakes watchSnapshots, because a follower may need the snapshot that Raft cannot read.
 	verifyNow chan struct{}
+	// turn serializes take. It is a channel with one slot, so that a wait for it can be canceled.
+	turn chan struct{}
 
 	// taking counts the snapshots that are being taken or have been announced to the other members.
 	taking atomic.Int32
@@ -114,6 +116,12 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 }
 
 func (s *snapshotter) take(ctx context.Context) error {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", s.config.ID, ctx.Err())
+	}
 	// Raft would write the same state again, and fail if it did so within the same millisecond,
 	// because a snapshot is named after its last entry and the time.
 	if kept, err := s.config.Storage.snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == s.replica.applied.Load() {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -222,6 +223,12 @@ func (s *Storage) lostEntries() (found []registry.LostEntries) {
 		found = append(found, *lost)
 	}
 	return found
+}
+
+// setAsideDirs counts the directories of files that were set aside, by this node or by a recovery.
+func (s *Storage) setAsideDirs() uint32 {
+	paths, _ := fs.Glob(os.DirFS(s.dir), keptDirPrefix+"*") // it fails only on a malformed pattern
+	return uint32(len(paths))
 }
 
 // readLost returns the lost entries for which a directory was set aside, or nil.

@@ -28,6 +28,7 @@ type metrics struct {
 	installs       *prometheus.CounterVec
 	alarms         *prometheus.CounterVec
 	lag            *prometheus.GaugeVec
+	lagSeconds     *prometheus.GaugeVec
 
 	corruptSnapshots prometheus.Gauge
 	replay           *replayMetrics
@@ -66,6 +67,9 @@ func newMetrics() *metrics {
 		lag: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "holdfast_follower_lag_entries", Help: "Log entries that a peer has yet to apply, as seen by the leader.",
 		}, []string{"peer"}),
+		lagSeconds: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "holdfast_follower_lag_seconds", Help: "Age of the oldest committed log entry that a peer lacks, as seen by the leader.",
+		}, []string{"peer"}),
 		corruptSnapshots: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_snapshot_corrupt", Help: "Stored snapshots that failed their last verification.",
 		}),
@@ -81,7 +85,7 @@ func newMetrics() *metrics {
 func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.batchCommands, m.batchBytes, m.commitSeconds, m.applySeconds, m.appendSeconds, m.barrierSeconds,
-		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.installs, m.alarms, m.lag, m.corruptSnapshots,
+		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.installs, m.alarms, m.lag, m.lagSeconds, m.corruptSnapshots,
 		m.replay.timeouts, m.replay.divergences, m.usage.charged,
 	}
 }
@@ -149,6 +153,9 @@ var gauges = []gauge{
 	newGauge("fsm_applied_index", "Last log index that the state machine has seen.", func(r *reading) float64 { return float64(r.node.replica.applied.Load()) }),
 	newGauge("log_bytes_since_snapshot", "Bytes of applied log entries that no snapshot covers.", func(r *reading) float64 { return float64(r.node.replica.growth.bytes()) }),
 	newGauge("snapshot_due_bytes", "Value of holdfast_log_bytes_since_snapshot at which the next snapshot is due.", func(r *reading) float64 { return float64(r.node.snapshots.dueBytes.Load()) }),
+	newGauge("log_oldest_file_age_seconds", "Age of the oldest log segment or snapshot.", func(r *reading) float64 { return r.node.config.Storage.oldestFileAge().Seconds() }),
+	newGauge("log_max_age_seconds", "Value of --log-max-age; 0 if there is no limit.", func(r *reading) float64 { return r.node.config.Limits.LogMaxAge.Seconds() }),
+	newGauge("set_aside_directories", "Directories named before-N in the data directory.", func(r *reading) float64 { return float64(r.node.config.Storage.setAsideDirs()) }),
 	newGauge("backup_timestamp_seconds", "Unix time of the last complete backup served by this node; 0 if none.", func(r *reading) float64 { return float64(r.node.backedUpMs.Load()) / 1000 }),
 	newGauge("proposer_queue_length", "Writes waiting to be proposed.", func(r *reading) float64 {
 		if leadership := r.node.leader.leadership.Load(); leadership != nil {
@@ -172,6 +179,8 @@ var gauges = []gauge{
 	newGauge("leases_live", "Held leases that have not expired.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),
 	newGauge("leases_expired", "Expired leases that still name a holder.", func(r *reading) float64 { return float64(r.counts.HeldLeases - r.counts.LiveLeases) }),
 }
+
+var youngestDeletedDesc = prometheus.NewDesc("holdfast_retention_youngest_deleted_seconds", "Age of the youngest process that this node has deleted to make room in the last hour; absent if none.", nil, nil)
 
 // The gauges of work have the kind as a label.
 var (
@@ -213,7 +222,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
 		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc, valueStoreUpDesc,
 		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc, shareCapDesc, shareUsedDesc,
-		limitPausedUntilDesc, limitStepsDesc, unitRateDesc, unitRateUsedDesc,
+		limitPausedUntilDesc, limitStepsDesc, unitRateDesc, unitRateUsedDesc, youngestDeletedDesc,
 		outboxRowsDesc, outboxDelayedDesc, outboxRejectedDesc, outboxLagDesc, outboxReportDesc, outboxFailingDesc, outboxAcceptedDesc,
 	} {
 		descs <- desc
@@ -238,6 +247,9 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	collectCredentials(out, n.credentials())
 	n.valueStore.collect(out)
 	n.collectOutboxes(out)
+	if ms := n.room.youngest.get(time.Now()); ms > 0 {
+		out <- prometheus.MustNewConstMetric(youngestDeletedDesc, prometheus.GaugeValue, float64(ms)/1000)
+	}
 	for _, g := range gauges {
 		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.read(r))
 	}

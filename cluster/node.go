@@ -44,7 +44,9 @@ type Node struct {
 	leader     *leaderState
 	members    *membership
 	snapshots  *snapshotter
+	expiry     *logExpiry
 	quota      *stateQuota
+	room       *sizeRetention
 	missing    *lossReports
 	workers    workerTable
 	valueStore valueStoreHealth
@@ -149,6 +151,7 @@ func Open(config Config) (*Node, error) {
 	n.background.Go(n.watchClocks)
 	n.background.Go(func() { n.quota.watch(n.leader.isServing) })
 	n.background.Go(n.keepRetention)
+	n.background.Go(func() { n.leader.whileLeading(n.room.makeRoom, "failed to delete processes to make room; will retry") })
 	n.background.Go(func() { n.leader.whileLeading(n.RunSchedules, "failed to create scheduled jobs; will retry") })
 	n.background.Go(func() { n.leader.whileLeading(n.RunBulks, "bulk operation step failed; will retry") })
 	n.background.Go(func() { n.leader.whileLeading(n.expireStreams, "failed to drop expired output streams; will retry") })
@@ -164,6 +167,7 @@ func Open(config Config) (*Node, error) {
 	n.background.Go(func() { n.elections.watchLeader(n.leader.announce) })
 	n.background.Go(n.watchDisk)
 	n.background.Go(n.snapshots.watchLogSize)
+	n.background.Go(n.expiry.run)
 	n.background.Go(n.watchLag)
 	return n, nil
 }
@@ -191,8 +195,10 @@ func newNode(config Config, logger *slog.Logger) *Node {
 		env: e, raft: r, replica: state, identity: identity, handshakes: n.handshakes, rollback: n.rollback, leader: n.leader,
 		propose: n.Propose, status: n.ClusterStatus,
 	}
-	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log, verifyNow: make(chan struct{}, 1)}
+	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log, verifyNow: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
 	n.snapshots.dueBytes.Store(config.Limits.LogBytes)
+	n.expiry = &logExpiry{snapshotter: n.snapshots, catchUp: n.CatchUp}
+	n.room = &sizeRetention{env: e, replica: state, propose: n.Propose, now: n.retentionNowMs}
 	n.quota = &stateQuota{env: e, replica: state, memory: availableMemory(simhook.Root)}
 	n.missing = &lossReports{env: e, replica: state}
 

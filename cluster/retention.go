@@ -32,12 +32,8 @@ func (n *Node) keepRetention() {
 			continue
 		}
 		// While the clock cannot be trusted, the pass deletes only archived processes.
-		var nowMs uint64
-		if wait := n.retentionWait(); wait == 0 {
-			if checked, err := n.checkClock(n.living); err == nil { // otherwise watchClocks raises the alarm
-				nowMs = checked
-			}
-		} else if announced != led {
+		nowMs := n.retentionNowMs()
+		if wait := n.retentionWait(); wait > 0 && announced != led {
 			announced = led
 			n.logger.Info("retention cleanup is delayed after a leader change", "begins_in", wait.Round(time.Second))
 		}
@@ -49,6 +45,20 @@ func (n *Node) keepRetention() {
 			n.logger.Warn("retention cleanup failed; will retry", "error", err)
 		}
 	}
+}
+
+// retentionNowMs returns the time by which the leader measures ages, or 0 while the clock cannot be
+// trusted.
+func (n *Node) retentionNowMs() uint64 {
+	if n.retentionWait() > 0 {
+		return 0
+	}
+	majority, err := n.checkClock(n.living)
+	if err != nil {
+		return 0 // watchClocks raises the alarm
+	}
+	// The state machine goes by the entry's timestamp, and would skip what is younger.
+	return min(majority, n.NowMs())
 }
 
 // retentionWait returns how much of the grace period is left. It is 0 on a follower.

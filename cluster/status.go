@@ -22,6 +22,9 @@ func (n *Node) NodeStatus(context.Context) (registry.NodeStatus, error) {
 	status := n.ownStatus()
 	status.Credentials, status.Alarm = n.credentials(), n.alarms.last()
 	status.ValueStore = n.valueStore.status()
+	status.YoungestDeletedMs = n.room.youngest.get(time.Now())
+	status.AwaitedLogIndex = n.expiry.awaited.Load()
+	status.SetAsideDirs = n.config.Storage.setAsideDirs()
 	return status, nil
 }
 
@@ -112,6 +115,10 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		readsJobs := caller == nil || slices.Contains([]registry.Role{registry.RoleOperator, registry.RoleObserver, registry.RoleApp}, caller.Role)
 		checker.Exhausted(n.replica.exhaustedBudgets(), readsJobs)
 		n.replica.machine.Read(func(v fsm.View) { checker.Stranded(v, readsJobs) })
+	}
+	// Without a leader, this node may not have applied the entries that set the rules.
+	if status.Leader != "" {
+		n.replica.machine.Read(func(v fsm.View) { checker.Retention(v.Retention()) })
 	}
 	// Without a leader no relay can report, which is not its fault.
 	if seesOutboxes(caller) && status.Leader != "" {

@@ -1,11 +1,8 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // The names of the watchdogs, as they appear in the alarm metric.
@@ -64,6 +61,9 @@ type Limits struct {
 	// StateBytes is the state quota: the approximate memory that the state may use before new
 	// processes are rejected. Started ones may use half as much again: see spec A16.
 	StateBytes uint64
+	// LogMaxAge is how long data that has left the state, or was rejected, may stay in the log and in
+	// snapshots. It should be at least a minute. By default there is no limit.
+	LogMaxAge time.Duration
 }
 
 const (
@@ -106,54 +106,6 @@ func (n *Node) watchDisk() {
 				"check this node's disk, then restart the node", hangs.Round(time.Millisecond), limit))
 			return
 		}
-	}
-}
-
-// peerLag is the lag watchdog's state for one peer.
-type peerLag struct {
-	lag     uint64
-	growths int
-}
-
-// watchLag polls the followers' progress while this node is the leader.
-func (n *Node) watchLag() {
-	lags := make(map[raft.ServerID]*peerLag)
-	for range ticks(n.living, n.config.Limits.LagInterval) {
-		if !n.leader.isServing() {
-			clear(lags)
-			n.metrics.lag.Reset()
-			continue
-		}
-		for _, server := range n.raft.servers() {
-			if string(server.ID) != n.config.ID {
-				n.measureLag(server, lags)
-			}
-		}
-	}
-}
-
-// measureLag polls one peer. It ignores a peer that is unreachable or has no leader contact, which
-// other checks report.
-func (n *Node) measureLag(server raft.Server, lags map[raft.ServerID]*peerLag) {
-	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
-	defer cancel()
-	status, err := n.config.Peers.NodeStatus(ctx, string(server.ID))
-	if err != nil || time.Duration(status.LastContactMs)*time.Millisecond > n.config.Timing.Heartbeat {
-		delete(lags, server.ID)
-		return
-	}
-	lag := n.replica.applied.Load() - min(n.replica.applied.Load(), status.AppliedIndex)
-	n.metrics.lag.WithLabelValues(string(server.ID)).Set(float64(lag))
-	before := lags[server.ID]
-	if before == nil || lag <= before.lag {
-		lags[server.ID] = &peerLag{lag: lag}
-		return
-	}
-	before.lag, before.growths = lag, before.growths+1
-	if limits := n.config.Limits; before.growths >= limits.LagGrowths && lag > limits.LagEntries {
-		n.alarms.raise(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk and logs; if both are fine, restart it, and then the leader if that does not help",
-			"peer", server.ID, "lag_entries", lag, "grown_times", before.growths)
-		before.growths = 0
 	}
 }
 

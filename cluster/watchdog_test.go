@@ -223,10 +223,10 @@ func TestWatchdog_GrowingLagRaisesAlarm(t *testing.T) {
 		server := raft.Server{ID: "n2", Address: "mem-n2"}
 		status := registry.NodeStatus{AppliedIndex: 100}
 		leader.config.Peers = fixedStatus{&status}
-		lags := map[raft.ServerID]*peerLag{}
+		peer := new(peerLag)
 		measure := func(applied uint64) {
 			leader.replica.applied.Store(applied)
-			leader.measureLag(server, lags)
+			leader.measureLag(server, peer)
 		}
 		for _, applied := range []uint64{200, 300, 300, 400, 500} {
 			measure(applied)

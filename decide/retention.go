@@ -148,5 +148,10 @@ func (r *Registry) RemoveRetention(ctx context.Context, kind string) error {
 // ListRetention implements registry.Pruning.
 func (r *Registry) ListRetention(ctx context.Context) (list []registry.RetentionRule, err error) {
 	err = r.log.Read(ctx, func(v fsm.View) { list = append([]registry.RetentionRule{}, v.Retention()...) })
+	for i, rule := range list {
+		if rule.WhenFullAfterMs != nil { // the caller must not share memory with the state
+			list[i].WhenFullAfterMs = new(*rule.WhenFullAfterMs)
+		}
+	}
 	return list, err
 }

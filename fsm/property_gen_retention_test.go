@@ -37,6 +37,9 @@ func (h *harness) retentionCall(t *rapid.T, id string) *call {
 		return h.pruneCall(t, id)
 	case sometimes(t, "set"):
 		rule := pick(t, retentionRules, "rule")
+		if h.position().Format >= 6 {
+			rule.WhenFullAfterMs = pick(t, []*uint64{new(uint64(1)), new(uint64(500)), new(uint64(0)), nil}, "when full")
+		}
 		return made(model.SetRetention{Rule: rule}, func(ctx context.Context, r *decide.Registry) model.Answer {
 			return h.proposed(ctx, &fsm.SetRetention{Rule: rule})
 		})
@@ -45,7 +48,7 @@ func (h *harness) retentionCall(t *rapid.T, id string) *call {
 			return h.proposed(ctx, &fsm.RemoveRetention{})
 		})
 	}
-	body := &fsm.PruneProcesses{Outlived: true}
+	body := &fsm.PruneProcesses{Outlived: true, WhenFull: h.position().Format >= 6 && rapid.Bool().Draw(t, "full")}
 	for _, id := range h.ended() {
 		body.Processes = append(body.Processes, fsm.Prunable{ProcessID: id, Revision: h.model.Processes[id].Revision})
 	}

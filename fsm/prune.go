@@ -100,6 +100,8 @@ type PruneProcesses struct {
 	Processes []Prunable `codec:"1,omitempty"`
 	// Outlived skips any process that the current retention rules still retain.
 	Outlived bool `codec:"2,omitempty"`
+	// WhenFull says that the leader needs room, so [registry.RetentionRule.WhenFullAfterMs] applies.
+	WhenFull bool `codec:"3,omitempty,format=6"`
 }
 
 // Prunable is a process as the leader saw it. It is skipped if it has changed since.
@@ -114,7 +116,7 @@ func (c *PruneProcesses) apply(s *state, _ Command) Result {
 	var step pruneStep
 	for _, seen := range c.Processes {
 		p, ok := s.processes.Get(seen.ProcessID)
-		if !ok || !p.ended() || p.attached() || p.revision != seen.Revision || c.Outlived && !s.outlived(p, s.ClockMs, nil) {
+		if !ok || !p.ended() || p.attached() || p.revision != seen.Revision || c.Outlived && !s.outlived(p, c.WhenFull) {
 			continue
 		}
 		if s.pinned(p) {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -32,9 +33,9 @@ func (c *SetRetention) apply(s *state, _ Command) Result {
 	// Frozen copies share the old list.
 	s.retention = slices.Clone(s.retention)
 	if found {
-		s.retention[at] = c.Rule
+		s.retention[at] = mergeWhenFull(c.Rule, s.retention[at])
 	} else {
-		s.retention = slices.Insert(s.retention, at, c.Rule)
+		s.retention = slices.Insert(s.retention, at, mergeWhenFull(c.Rule, registry.RetentionRule{}))
 	}
 	return Result{}
 }
@@ -51,22 +52,30 @@ func (s *state) findRetention(kind string) (int, bool) {
 	return slices.BinarySearchFunc(s.retention, kind, func(r registry.RetentionRule, kind string) int { return strings.Compare(r.Kind, kind) })
 }
 
-// outlived reports whether a finished process may be deleted at nowMs: its retention period has
-// elapsed and no other process needs it, apart from those that are going to be deleted first.
-func (s *state) outlived(p *process, nowMs uint64, going map[string]bool) bool {
-	return s.periodElapsed(p, nowMs) && !s.needed(p, going) && !s.reliedOn(p, nowMs)
+// ruleOf returns the rule for a process. Without one, that is the zero rule, which retains forever.
+func (s *state) ruleOf(p *process) registry.RetentionRule {
+	for _, kind := range [...]string{p.common.Identity.Kind, ""} {
+		if at, found := s.findRetention(kind); found {
+			return s.retention[at]
+		}
+	}
+	return registry.RetentionRule{}
+}
+
+// outlived reports whether a finished process may be deleted: it is old enough, and no other process
+// needs it.
+func (s *state) outlived(p *process, whenFull bool) bool {
+	return s.oldEnough(p, s.ClockMs, whenFull) && !s.needed(p, nil) && !s.reliedOn(p, s.ClockMs)
+}
+
+func (s *state) oldEnough(p *process, nowMs uint64, whenFull bool) bool {
+	return s.periodElapsed(p, nowMs) || whenFull && s.expendable(p, nowMs)
 }
 
 // periodElapsed reports whether the rule of a finished process no longer retains it, by its age or
 // because it has been archived.
 func (s *state) periodElapsed(p *process, nowMs uint64) bool {
-	at, found := s.findRetention(p.common.Identity.Kind)
-	if !found {
-		if at, found = s.findRetention(""); !found {
-			return false
-		}
-	}
-	rule := &s.retention[at]
+	rule := s.ruleOf(p)
 	keepMs, untilArchived := rule.FailedMs, rule.FailedArchived
 	if p.succeeded() {
 		keepMs, untilArchived = rule.CompletedMs, rule.CompletedArchived
@@ -115,7 +124,13 @@ type RetentionPass struct {
 	// NowMs is the current time. The state's clock does not advance without writes. With 0, the pass
 	// finds only archived processes.
 	NowMs uint64
-	// Done is true once Next has scanned all processes.
+	// TargetBytes, unless 0, makes the pass also find the processes that their rule allows to be deleted
+	// when the state is full, but no more than bring the state down to this size.
+	TargetBytes uint64
+	// NewestEarlyMs is the latest update among the processes that the last call of Next has found before
+	// the end of their period, or 0.
+	NewestEarlyMs uint64
+	// Done is true once Next has scanned all processes, or has reached the target.
 	Done bool
 	last moment
 	// The pointer keeps this type comparable.
@@ -153,20 +168,14 @@ const eventsPerLook = 32
 // Next scans the next processes and returns those that can be deleted.
 func (r *RetentionPass) Next(v View) (found []Prunable) {
 	s := v.state
-	shortest := ^uint64(0)
-	for _, rule := range s.retention {
-		for _, ms := range []uint64{rule.CompletedMs, rule.FailedMs} {
-			if ms > 0 {
-				shortest = min(shortest, ms)
-			}
-		}
-	}
+	shortest := r.shortestPeriod(s)
+	r.NewestEarlyMs = 0
 	if r.backlog == nil {
 		r.backlog = newRetentionBacklog(nil)
 	}
-	scan := retentionScan{RetentionPass: r, retentionBacklog: r.backlog, state: s, going: make(map[string]bool)}
+	scan := retentionScan{RetentionPass: r, retentionBacklog: r.backlog, state: s, going: make(map[string]bool), remainingBytes: v.Bytes()}
 	r.Done = scan.lookAtFreed()
-	anyAge := s.deletesArchived()
+	anyAge := s.deletesArchived() && !r.makesRoom()
 	s.ended.Ascend(r.last, func(at moment) bool {
 		if at == r.last {
 			return true
@@ -182,8 +191,22 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 		return r.Done
 	})
 	scan.freed = append(scan.freed, scan.later...)
-	r.Done = r.Done && len(scan.freed) == 0
+	r.Done = r.Done && len(scan.freed) == 0 || scan.reachesTarget()
 	return scan.found
+}
+
+// shortestPeriod returns the age at which the scan stops.
+func (r *RetentionPass) shortestPeriod(s *state) uint64 {
+	shortest := never
+	for _, rule := range s.retention {
+		switch {
+		case !r.makesRoom():
+			shortest = min(shortest, cmp.Or(rule.CompletedMs, never), cmp.Or(rule.FailedMs, never))
+		case rule.WhenFullAfterMs != nil:
+			shortest = min(shortest, *rule.WhenFullAfterMs)
+		}
+	}
+	return shortest
 }
 
 // retentionScan is one call of Next.
@@ -196,10 +219,12 @@ type retentionScan struct {
 	going  map[string]bool
 	// later has the processes that are free once found has been deleted.
 	later []string
+	// remainingBytes is about the size of the state once found has been deleted.
+	remainingBytes uint64
 }
 
 func (c *retentionScan) full() bool {
-	return c.looked >= maxLooked || len(c.found) == maxPrunedProcesses
+	return c.looked >= maxLooked || len(c.found) == maxPrunedProcesses || c.reachesTarget()
 }
 
 // lookAtFreed reports whether it has looked at all of them.
@@ -216,7 +241,7 @@ func (c *retentionScan) look(id string) {
 	s := c.state
 	c.looked++
 	p, ok := s.processes.Get(id)
-	if !ok || !p.ended() || p.attached() || c.going[id] || !s.periodElapsed(p, c.NowMs) {
+	if !ok || !p.ended() || p.attached() || c.going[id] || !s.oldEnough(p, c.NowMs, c.makesRoom()) {
 		return
 	}
 	if s.needed(p, c.going) {
@@ -224,6 +249,9 @@ func (c *retentionScan) look(id string) {
 		return
 	}
 	if s.reliedOn(p, c.NowMs) || c.guardsAChild(p) {
+		return
+	}
+	if c.makesRoom() && !c.countRoom(p) {
 		return
 	}
 	c.going[id], c.found = true, append(c.found, Prunable{ProcessID: id, Revision: p.revision})
@@ -242,7 +270,7 @@ func (c *retentionScan) hold(p *process) {
 	cause, _ := c.state.processes.Get(p.causeID())
 	root, belowRoot := c.state.rootOf(cause), cause.attached()
 	switch {
-	case root == nil || !root.ended() || !c.state.periodElapsed(root, c.NowMs):
+	case root == nil || !root.ended() || !c.state.oldEnough(root, c.NowMs, c.makesRoom()):
 	case c.going[root.id]:
 		c.later = append(c.later, p.id)
 	default:

@@ -66,7 +66,7 @@ func TestShare_AllowsPrefetching(t *testing.T) {
 // Clients read these types, change a part, and write them back without the fields that they do not know.
 func TestNewerFields_SurviveAnOlderClient(t *testing.T) {
 	// decide.SetSchedule keeps the budget and the failure handler of a schedule's job.
-	keptIfAbsent := []string{"Limit.Unfinished", "Limit.Bytes", "Limit.UnitRates", "Limit.PausableBy", "ProcessRegistration.Budget", "ProcessRegistration.OnFailure"}
+	keptIfAbsent := []string{"Limit.Unfinished", "Limit.Bytes", "Limit.UnitRates", "Limit.PausableBy", "ProcessRegistration.Budget", "ProcessRegistration.OnFailure", "RetentionRule.WhenFullAfterMs"}
 	// The job of a schedule has no parent, and the other types are only inside those fields.
 	exemptTypes := []string{"ParentLink", "UnitRates", "UnitRate", "KindList", "Budget", "Amount"}
 	newer := regexp.MustCompile(`format=([4-9]|\d\d)`)

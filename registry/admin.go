@@ -165,7 +165,8 @@ type Finding struct {
 	Severity string `json:"severity"`
 	// Check names the health check: leader, quorum, member, clock, disk, lag, certificate, token,
 	// version, format, memory, backup, history, alarm, workers, archive, outbox, value_store, pause,
-	// hold, once or budget. These names are stable, whereas Text and Advice may change.
+	// hold, once, budget, retention or erasure. These names are stable, whereas Text and Advice may
+	// change.
 	Check string `json:"check"`
 	// Node is empty if the finding concerns the whole cluster.
 	Node string `json:"node,omitempty"`
@@ -254,6 +255,14 @@ type NodeStatus struct {
 	// FirstLogIndex is where the node's log begins, or 0 if it is empty. Releases up to 0.5.0 do not
 	// report it.
 	FirstLogIndex uint64 `json:"first_log_index,omitempty"`
+	// YoungestDeletedMs is the age of the youngest process that the node has deleted to make room in
+	// the last hour, or 0 if there is none; see [RetentionRule.WhenFullAfterMs].
+	YoungestDeletedMs uint64 `json:"youngest_deleted_ms,omitempty"`
+	// AwaitedLogIndex is the index that the log must reach before the node can remove its expired
+	// files. An idle leader writes entries up to that index.
+	AwaitedLogIndex uint64 `json:"awaited_log_index,omitempty"`
+	// SetAsideDirs is the number of before-N directories in the node's data directory.
+	SetAsideDirs uint32 `json:"set_aside_dirs,omitempty"`
 }
 
 // Credentials describes the certificates and tokens that a node knows about.

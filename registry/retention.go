@@ -50,4 +50,8 @@ type RetentionRule struct {
 	// the archive has stored it; see [Archiving]. They need storage format 3.
 	CompletedArchived bool `codec:"4,omitempty,format=3" json:"completed_archived,omitempty"`
 	FailedArchived    bool `codec:"5,omitempty,format=3" json:"failed_archived,omitempty"`
+	// WhenFullAfterMs is the age from which the leader may delete a successful process early, oldest
+	// first, while the state exceeds 70 % of its quota. In a write, nil keeps the stored value and 0
+	// removes it. Any value but nil needs storage format 6.
+	WhenFullAfterMs *uint64 `codec:"6,omitempty,format=6" json:"when_full_after_ms,omitempty"`
 }

@@ -45,6 +45,8 @@ type Log struct {
 	buffer  []byte
 	failed  error
 	marked  uint64
+	// rotating is set from a call of Rotate until a new segment begins.
+	rotating bool
 
 	// mu guards the following fields. Only the writer changes them.
 	mu sync.RWMutex
@@ -240,7 +242,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		if length > maxFile-fullBytes {
 			return fmt.Errorf("append of %d bytes exceeds the maximum segment size", length)
 		}
-		if len(l.files) == 0 || l.files[len(l.files)-1].end() >= l.full {
+		if len(l.files) == 0 || l.rotating || l.files[len(l.files)-1].end() >= l.full {
 			return l.begin(next, logs)
 		}
 		return l.append(logs)
@@ -318,6 +320,7 @@ func (l *Log) encode(b []byte, logs []*raft.Log, at, seed uint32) (offsets []uin
 
 // begin starts a new segment that replaces everything from index first on.
 func (l *Log) begin(first uint64, logs []*raft.Log) error {
+	l.rotating = false
 	f, header, err := createFile(l.dir, first)
 	if err != nil {
 		return err

@@ -199,6 +199,10 @@ func testReleasedNode(t *testing.T, released string, r release.Release) {
 	n.must(t, binary, "process", "prune", "--older-than", "1h", "--yes")
 	if r.Format >= 3 {
 		n.must(t, binary, "retention", "set", "--completed", "archived")
+		_, err := n.run(t, binary, "retention", "set", "--completed", "24h", "--when-full-after", "1h")
+		if r.Format < 6 && (err == nil || !strings.Contains(err.Error(), "--when-full-after needs storage format 6")) {
+			t.Errorf("retention by size against a node without it: %v", err)
+		}
 		return
 	}
 	for _, args := range [][]string{{"retention", "set", "--completed", "archived"}, {"archive", "run", "--to", "sqlite:" + file + ".db"}} {

@@ -893,6 +893,12 @@ type NodeStatus struct {
 	DiskShortBytes uint64 `protobuf:"varint,33,opt,name=disk_short_bytes,json=diskShortBytes,proto3" json:"disk_short_bytes,omitempty"`
 	// Where the node's log begins; 0 if it is empty. Releases up to 0.5.0 do not report it.
 	FirstLogIndex uint64 `protobuf:"varint,34,opt,name=first_log_index,json=firstLogIndex,proto3" json:"first_log_index,omitempty"`
+	// The age of the youngest process that the node has deleted to make room in the last hour; 0 if none.
+	YoungestDeletedMs uint64 `protobuf:"varint,35,opt,name=youngest_deleted_ms,json=youngestDeletedMs,proto3" json:"youngest_deleted_ms,omitempty"`
+	// The index that the log must reach before the node can remove its expired files.
+	AwaitedLogIndex uint64 `protobuf:"varint,36,opt,name=awaited_log_index,json=awaitedLogIndex,proto3" json:"awaited_log_index,omitempty"`
+	// The number of before-N directories in the node's data directory.
+	SetAsideDirs  uint32 `protobuf:"varint,37,opt,name=set_aside_dirs,json=setAsideDirs,proto3" json:"set_aside_dirs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1161,6 +1167,27 @@ func (x *NodeStatus) GetDiskShortBytes() uint64 {
 func (x *NodeStatus) GetFirstLogIndex() uint64 {
 	if x != nil {
 		return x.FirstLogIndex
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetYoungestDeletedMs() uint64 {
+	if x != nil {
+		return x.YoungestDeletedMs
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetAwaitedLogIndex() uint64 {
+	if x != nil {
+		return x.AwaitedLogIndex
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetSetAsideDirs() uint32 {
+	if x != nil {
+		return x.SetAsideDirs
 	}
 	return 0
 }
@@ -2724,7 +2751,8 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xc8\t\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xca\n" +
+	"\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2766,7 +2794,10 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"valueStore\x12\"\n" +
 	"\fsnapshotting\x18  \x01(\bR\fsnapshotting\x12(\n" +
 	"\x10disk_short_bytes\x18! \x01(\x04R\x0ediskShortBytes\x12&\n" +
-	"\x0ffirst_log_index\x18\" \x01(\x04R\rfirstLogIndex\"u\n" +
+	"\x0ffirst_log_index\x18\" \x01(\x04R\rfirstLogIndex\x12.\n" +
+	"\x13youngest_deleted_ms\x18# \x01(\x04R\x11youngestDeletedMs\x12*\n" +
+	"\x11awaited_log_index\x18$ \x01(\x04R\x0fawaitedLogIndex\x12$\n" +
+	"\x0eset_aside_dirs\x18% \x01(\rR\fsetAsideDirs\"u\n" +
 	"\x10ValueStoreStatus\x12\x1d\n" +
 	"\n" +
 	"read_error\x18\x01 \x01(\tR\treadError\x12\x1f\n" +

@@ -1407,8 +1407,11 @@ type RetentionRule struct {
 	// These delete a process before the end of its period, as soon as the archive has stored it.
 	CompletedArchived bool `protobuf:"varint,4,opt,name=completed_archived,json=completedArchived,proto3" json:"completed_archived,omitempty"`
 	FailedArchived    bool `protobuf:"varint,5,opt,name=failed_archived,json=failedArchived,proto3" json:"failed_archived,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The age from which a successful process may be deleted early, while the state exceeds 70 % of its
+	// quota. If a write omits it, the stored value is kept; 0 removes it.
+	WhenFullAfterMs *uint64 `protobuf:"varint,6,opt,name=when_full_after_ms,json=whenFullAfterMs,proto3,oneof" json:"when_full_after_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RetentionRule) Reset() {
@@ -1474,6 +1477,13 @@ func (x *RetentionRule) GetFailedArchived() bool {
 		return x.FailedArchived
 	}
 	return false
+}
+
+func (x *RetentionRule) GetWhenFullAfterMs() uint64 {
+	if x != nil && x.WhenFullAfterMs != nil {
+		return *x.WhenFullAfterMs
+	}
+	return 0
 }
 
 // SetRetentionRequest holds the arguments of SetRetention.
@@ -1838,13 +1848,15 @@ const file_holdfast_v1_registry_processes_proto_rawDesc = "" +
 	"\x0fcutoff_epoch_ms\x18\x01 \x01(\x04R\rcutoffEpochMs\x126\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1e.holdfast.v1.ProcessListFilterR\x06filter\"Q\n" +
 	"\x16PruneProcessesResponse\x127\n" +
-	"\x06report\x18\x01 \x01(\v2\x1f.holdfast.v1.ProcessPruneReportR\x06report\"\xbb\x01\n" +
+	"\x06report\x18\x01 \x01(\v2\x1f.holdfast.v1.ProcessPruneReportR\x06report\"\x84\x02\n" +
 	"\rRetentionRule\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12!\n" +
 	"\fcompleted_ms\x18\x02 \x01(\x04R\vcompletedMs\x12\x1b\n" +
 	"\tfailed_ms\x18\x03 \x01(\x04R\bfailedMs\x12-\n" +
 	"\x12completed_archived\x18\x04 \x01(\bR\x11completedArchived\x12'\n" +
-	"\x0ffailed_archived\x18\x05 \x01(\bR\x0efailedArchived\"z\n" +
+	"\x0ffailed_archived\x18\x05 \x01(\bR\x0efailedArchived\x120\n" +
+	"\x12when_full_after_ms\x18\x06 \x01(\x04H\x00R\x0fwhenFullAfterMs\x88\x01\x01B\x15\n" +
+	"\x13_when_full_after_ms\"z\n" +
 	"\x13SetRetentionRequest\x12.\n" +
 	"\x04rule\x18\x01 \x01(\v2\x1a.holdfast.v1.RetentionRuleR\x04rule\x123\n" +
 	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x16\n" +
@@ -1982,6 +1994,7 @@ func file_holdfast_v1_registry_processes_proto_init() {
 	file_holdfast_v1_call_proto_init()
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_process_proto_init()
+	file_holdfast_v1_registry_processes_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

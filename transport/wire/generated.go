@@ -2053,6 +2053,9 @@ func fillNodeStatus(out *pb.NodeStatus, in *registry.NodeStatus) {
 	out.Snapshotting = in.Snapshotting
 	out.DiskShortBytes = in.DiskShortBytes
 	out.FirstLogIndex = in.FirstLogIndex
+	out.YoungestDeletedMs = in.YoungestDeletedMs
+	out.AwaitedLogIndex = in.AwaitedLogIndex
+	out.SetAsideDirs = in.SetAsideDirs
 }
 
 func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
@@ -2094,6 +2097,9 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 		Snapshotting:      m.Snapshotting,
 		DiskShortBytes:    m.DiskShortBytes,
 		FirstLogIndex:     m.FirstLogIndex,
+		YoungestDeletedMs: m.YoungestDeletedMs,
+		AwaitedLogIndex:   m.AwaitedLogIndex,
+		SetAsideDirs:      m.SetAsideDirs,
 	}
 }
 
@@ -3929,6 +3935,7 @@ func fillRetentionRule(out *pb.RetentionRule, in *registry.RetentionRule) {
 	out.FailedMs = in.FailedMs
 	out.CompletedArchived = in.CompletedArchived
 	out.FailedArchived = in.FailedArchived
+	out.WhenFullAfterMs = in.WhenFullAfterMs
 }
 
 func (d *decoder) retentionRule(m *pb.RetentionRule) registry.RetentionRule {
@@ -3941,6 +3948,7 @@ func (d *decoder) retentionRule(m *pb.RetentionRule) registry.RetentionRule {
 		FailedMs:          m.FailedMs,
 		CompletedArchived: m.CompletedArchived,
 		FailedArchived:    m.FailedArchived,
+		WhenFullAfterMs:   m.WhenFullAfterMs,
 	}
 }
 

@@ -51,7 +51,9 @@ type Checker struct {
 	// Outboxes is empty if the caller may not list them.
 	Outboxes []registry.Outbox
 
-	found []registry.Finding
+	// deletesWhenFull is set if the default retention rule makes room.
+	deletesWhenFull bool
+	found           []registry.Finding
 }
 
 // Run fills in the findings of c.Status, most severe first, and its failure tolerance.
@@ -67,6 +69,7 @@ func (c *Checker) Run() {
 		c.timeZones()
 		c.credentials()
 		c.backup()
+		c.earlyDeletions()
 		c.archive()
 		c.outboxes()
 		c.valueStore()
@@ -171,6 +174,7 @@ func (c *Checker) members() {
 		c.diskSpace(m)
 		c.alarm(m)
 		c.lost(m)
+		c.setAside(m)
 		c.memory(m)
 	}
 }

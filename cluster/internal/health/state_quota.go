@@ -9,6 +9,8 @@ import (
 
 // Sizes of the state, in percent of its quota.
 const (
+	// WhenFullPercent is where a retention rule may begin to delete successful processes early.
+	WhenFullPercent = 70
 	// QuotaAlarmPercent is where an alarm is raised.
 	QuotaAlarmPercent = 80
 	// LowHeadroomPercent is where fresh jobs begin to start one at a time.
@@ -22,6 +24,8 @@ const (
 	fullSoon   = 14 * 24 * time.Hour
 	fullUrgent = 2 * 24 * time.Hour
 )
+
+const moreMemory = "give the nodes more memory and a larger --state-quota"
 
 // Share returns a percentage of the quota. It saturates instead of overflowing.
 func Share(quota, percent uint64) uint64 { return min(quota, 1<<56) * percent / 100 }
@@ -38,10 +42,10 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 			fmt.Sprintf("the state quota of %d MiB needs %d MiB of memory, but the node has %d MiB", m.StateQuota>>20, Share(m.StateQuota, 2*QuotaCeilingPercent)>>20, m.MemoryBytes>>20),
 			fmt.Sprintf("set --state-quota to %dMiB, or add memory", m.MemoryBytes/4>>20))
 	}
-	const moreMemory = "give the nodes more memory and a larger --state-quota"
 	const retain = "delete finished processes with a retention rule (holdfast retention set --help), or " + moreMemory
 	switch percent := m.StateBytes / max(1, m.StateQuota/100); {
 	case m.StateQuota == 0:
+	case c.deletesWhenFull && percent <= WhenFullPercent: // the growth so far forecasts nothing
 	case percent < QuotaAlarmPercent:
 		full := time.UnixMilli(int64(m.StateFullMs)).UTC()
 		if left := full.Sub(c.Now); m.ID == c.Status.Leader && m.StateFullMs > 0 && left < fullSoon {

@@ -248,6 +248,8 @@ func TestConfig_RejectsInvalidTunables(t *testing.T) {
 		{"--tls-cert n1.pem", "missing --tls-ca and --tls-key"},
 		{"--trailing-logs 0", "at least 1"},
 		{"--trailing-bytes 0", "at least 1"},
+		{"--log-max-age 59s", "at least 1m"},
+		{"--log-max-age -1h", "at least 1m"},
 		{"--pprof", "--http-addr"},
 		{"--data-dir=~/n1", "use the full path"},
 	} {

@@ -46,3 +46,15 @@ func TestConfig_ValueStoreAndStreams(t *testing.T) {
 		}
 	}
 }
+
+func TestConfig_LogMaxAge(t *testing.T) {
+	d := newDesk(t)
+	path := writeConfig(t, complete+"log-max-age: 24h\n")
+	if got := served(t, d, "--config", path).Limits.LogMaxAge; got != 24*time.Hour {
+		t.Errorf("from the file, the maximum age is %v", got)
+	}
+	d.env["HOLDFAST_LOG_MAX_AGE"] = "1h"
+	if got := served(t, d, "--config", path).Limits.LogMaxAge; got != time.Hour {
+		t.Errorf("from the environment, the maximum age is %v", got)
+	}
+}

@@ -38,7 +38,7 @@ func Names() []string { return slices.Clone(names) }
 var names = []string{
 	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "insecure", "pprof", "log-level", "log-format", "audit-all",
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
-	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
+	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "log-max-age", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
 	"value-store", "value-grace", "upload-quota", "step-value-threshold", "stream-retention", "stream-origins",
 }
@@ -69,6 +69,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.config.SnapshotInterval, "snapshot-interval", defaults.SnapshotInterval, "how often to check whether --snapshot-entries has been reached")
 	flags.Uint64Var(&s.config.TrailingLogs, "trailing-logs", defaults.TrailingLogs, "log `entries` to retain after a snapshot, so that lagging followers can catch up")
 	flags.Var(&s.trailingBytes, "trailing-bytes", "maximum `bytes` of log to retain after a snapshot, for example 1GiB; unless this or --trailing-logs is set, the log also reaches back to the previous snapshot")
+	flags.DurationVar(&s.config.Limits.LogMaxAge, "log-max-age", 0, "how long deleted or rejected data may stay in the Raft log and in snapshots, for example 24h (default: no limit)")
 	flags.Var(&s.stateQuota, "state-quota", "memory quota for the state in `bytes`, above which new jobs are rejected, for example 4GiB (default: a quarter of the memory)")
 	flags.DurationVar(&s.config.Limits.Append, "append-limit", defaults.Limits.Append, "exit if a single log append stalls on disk for longer than this")
 	s.requestBytes = transport.DefaultRequestBytes
@@ -89,7 +90,9 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.config.StreamRetention, "stream-retention", cluster.DefaultStreamRetention, "how long output streams are retained after their job has finished")
 	flags.StringVar(&s.streamOrigins, "stream-origins", "", OriginsUsage)
 
-	own := slices.DeleteFunc(Names(), func(name string) bool { return strings.HasPrefix(name, "tls-") || strings.HasPrefix(name, "log-") })
+	own := slices.DeleteFunc(Names(), func(name string) bool {
+		return strings.HasPrefix(name, "tls-") || name == "log-level" || name == "log-format"
+	})
 	FromEnv(flags, append([]string{"config"}, own...)...)
 	FromFile(flags, own...)
 	return s

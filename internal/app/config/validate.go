@@ -67,7 +67,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 	}
 	config := s.config
 	config.TLS, config.Peers, config.Advertise, config.StreamOrigins = *s.tls, peers, advertise, origins
-	config.TrailingLogs = max(config.TrailingLogs, minTrailingLogs)
+	config.TrailingLogs = max(config.TrailingLogs, rules.MinTrailingLogs)
 	config.Limits.LogBytes = uint64(s.snapshotBytes)
 	config.Limits.TrailingBytes = uint64(s.trailingBytes)
 	s.unsetDefaults(&config)
@@ -198,11 +198,6 @@ func checkReachable(addr string) error {
 // represents integers exactly.
 const maxFencingFloor = 1<<53 - 1<<50
 
-// minTrailingLogs is several times the size of a replication batch. With fewer trailing entries, a
-// follower whose last response was lost could be sent a snapshot that is older than the end of its
-// log, which hashicorp/raft 1.7.3 does not survive.
-const minTrailingLogs = 64
-
 // minBytes is smaller than any real log or state, so a size below it must be missing its unit.
 const minBytes = 1024
 
@@ -252,6 +247,8 @@ func (s *Settings) checkTunables() error {
 		return Invalid("--step-value-threshold", "--step-value-threshold %v is out of range: use 4KiB to 1MiB, which is the default and moves no other results", &s.stepValueThreshold)
 	case s.config.StreamRetention < time.Second:
 		return Invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.config.StreamRetention)
+	case s.config.Limits.LogMaxAge != 0 && s.config.Limits.LogMaxAge < time.Minute:
+		return Invalid("--log-max-age", "--log-max-age %v is too short for the four snapshots that a node takes in that time: use at least 1m, for example 24h, or 0 for no limit", s.config.Limits.LogMaxAge)
 	case s.config.FencingFloor > maxFencingFloor:
 		return Invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.config.FencingFloor, uint64(maxFencingFloor))
 	case s.config.Timing.Election < s.config.Timing.Heartbeat:

@@ -142,7 +142,7 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 	}
 	// The lag is measured beside everything else.
 	for deadline := time.Now().Add(nodetest.Patience); ; {
-		if _, text := get(t, "http://"+leader.HTTPAddr()+"/metrics"); strings.Contains(text, "holdfast_follower_lag_entries{") {
+		if _, text := get(t, "http://"+leader.HTTPAddr()+"/metrics"); strings.Contains(text, "holdfast_follower_lag_entries{") && strings.Contains(text, "holdfast_follower_lag_seconds{") {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -157,8 +157,8 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 		t.Error(difference)
 	}
 	for name, m := range nodes {
-		// No snapshot was sent, no step has run, no replay has failed, and the nodes have no certificates or value store.
-		absent := []string{"holdfast_snapshot_installs_total", "holdfast_value_store_up", "holdfast_usage_total", "holdfast_limit_paused_until_timestamp_seconds"}
+		// No snapshot was sent, no step has run, no replay has failed, the state is not full, and the nodes have no certificates or value store.
+		absent := []string{"holdfast_snapshot_installs_total", "holdfast_value_store_up", "holdfast_usage_total", "holdfast_limit_paused_until_timestamp_seconds", "holdfast_retention_youngest_deleted_seconds"}
 		if m.kind == "" && !slices.Contains(absent, name) && !strings.HasPrefix(name, "holdfast_replay_") && !strings.HasPrefix(name, "holdfast_credential_") {
 			t.Errorf("%s is described and not served", name)
 		}

@@ -7,21 +7,30 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// MinTrailingLogs is the number of entries that a Raft log always retains, several times the size of a
+// replication batch. With fewer, a follower whose last response was lost could be sent a snapshot that
+// is older than the end of its log, which hashicorp/raft 1.7.3 does not survive.
+const MinTrailingLogs = 64
+
 // ValidateRetention checks a retention rule. Spec A29.
 func ValidateRetention(rule registry.RetentionRule) error {
 	if err := ValidateString("rule.kind", rule.Kind); err != nil {
 		return err
 	}
-	for _, t := range []struct {
-		field string
-		ms    uint64
-	}{{"rule.completed_ms", rule.CompletedMs}, {"rule.failed_ms", rule.FailedMs}} {
-		if t.ms > 0 && (t.ms < registry.MinRetentionMs || t.ms > registry.MaxRetentionMs) {
-			const shortest, longest = registry.MinRetentionMs * time.Millisecond, registry.MaxRetentionMs * time.Millisecond
-			return invalid(t.field, "%s is %d, and must be from %d (%v) to %d (%v), or 0 to retain forever", t.field, t.ms, registry.MinRetentionMs, shortest, uint64(registry.MaxRetentionMs), longest)
-		}
+	const forever = "to retain forever"
+	err := cmp.Or(validatePeriod("rule.completed_ms", rule.CompletedMs, forever), validatePeriod("rule.failed_ms", rule.FailedMs, forever))
+	if err != nil || rule.WhenFullAfterMs == nil {
+		return err
 	}
-	return nil
+	return validatePeriod("rule.when_full_after_ms", *rule.WhenFullAfterMs, "to delete nothing early")
+}
+
+func validatePeriod(field string, ms uint64, zeroMeans string) error {
+	if ms == 0 || ms >= registry.MinRetentionMs && ms <= registry.MaxRetentionMs {
+		return nil
+	}
+	const shortest, longest = registry.MinRetentionMs * time.Millisecond, registry.MaxRetentionMs * time.Millisecond
+	return invalid(field, "%s is %d, and must be from %d (%v) to %d (%v), or 0 %s", field, ms, registry.MinRetentionMs, shortest, uint64(registry.MaxRetentionMs), longest, zeroMeans)
 }
 
 // ValidateArchiveProgress checks an archiver's report. See spec 12.3.

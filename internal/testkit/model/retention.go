@@ -21,6 +21,8 @@ type PruneProcesses struct {
 	Chosen []Chosen
 	// Outlived restricts pruning to processes whose retention period has expired.
 	Outlived bool
+	// WhenFull also allows the processes that their rule gives up for room.
+	WhenFull bool
 }
 
 // Chosen is a process as it was chosen.
@@ -36,7 +38,7 @@ func (op PruneProcesses) step(s *State) Answer {
 		ids, revisions[c.ProcessID] = append(ids, c.ProcessID), c.Revision
 	}
 	return s.prune(ids, func(p *Process) bool {
-		return p.Revision == revisions[p.Registration.ID] && (!op.Outlived || s.Outlived(p))
+		return p.Revision == revisions[p.Registration.ID] && (!op.Outlived || s.Outlived(p) || op.WhenFull && s.Expendable(p))
 	})
 }
 
@@ -47,6 +49,11 @@ type (
 )
 
 func (op SetRetention) step(s *State) Answer {
+	if op.Rule.WhenFullAfterMs == nil {
+		op.Rule.WhenFullAfterMs = s.Retention[op.Rule.Kind].WhenFullAfterMs
+	} else if *op.Rule.WhenFullAfterMs == 0 {
+		op.Rule.WhenFullAfterMs = nil
+	}
 	s.Retention[op.Rule.Kind] = op.Rule
 	return Answer{}
 }
@@ -61,11 +68,24 @@ func (s *State) Outlived(p *Process) bool {
 	return p.State != registry.StateRunning && !p.IsAttached() && s.periodElapsed(p) && !s.Needed(p)
 }
 
-func (s *State) periodElapsed(p *Process) bool {
-	rule, own := s.Retention[p.Registration.Identity.Kind]
-	if !own {
-		rule = s.Retention[""]
+// Expendable reports whether the retention rules allow a process to be deleted to make room.
+func (s *State) Expendable(p *Process) bool {
+	afterMs := s.ruleOf(p).WhenFullAfterMs
+	if afterMs == nil || p.State != registry.StateCompleted || p.IsAttached() || s.Needed(p) {
+		return false
 	}
+	return s.ClockMs >= p.UpdatedAtMs+*afterMs && (s.Archive.ID == "" || s.Archive.has(p))
+}
+
+func (s *State) ruleOf(p *Process) registry.RetentionRule {
+	if rule, own := s.Retention[p.Registration.Identity.Kind]; own {
+		return rule
+	}
+	return s.Retention[""]
+}
+
+func (s *State) periodElapsed(p *Process) bool {
+	rule := s.ruleOf(p)
 	keepMs, untilArchived := rule.FailedMs, rule.FailedArchived
 	if p.State == registry.StateCompleted {
 		keepMs, untilArchived = rule.CompletedMs, rule.CompletedArchived

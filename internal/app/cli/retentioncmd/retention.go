@@ -61,12 +61,16 @@ func (g *group) noArchive() string {
 func (g *group) retentionSet() *cobra.Command {
 	var kind string
 	var completed, failed retentionPeriod
+	var whenFull time.Duration
 	cmd := &cobra.Command{
 		Use:   "set --completed DURATION --failed DURATION",
 		Short: "Set how long finished processes are retained",
 		Long: `Sets a retention rule: the cluster deletes a finished process once its last update is older
 than the retention period. --failed also covers canceled and abandoned processes. If one of
 the two flags is omitted, those processes are retained forever.
+
+With --when-full-after, successful processes of that age are deleted early, oldest first, while
+the state exceeds 70% of its quota. Those that the archive has yet to store are retained.
 
 A rule with --kind overrides the whole default rule for that kind. Setting a rule again
 replaces it.
@@ -84,11 +88,12 @@ not archived, and a failed job can then no longer be continued.
 
 Deleting a process frees its ID, so a job submitted under that ID runs again. Nothing is
 deleted by age for ten minutes after a leader change.`,
-		Example: "  holdfast retention set --completed 24h --failed 720h\n  holdfast retention set --kind email --completed 1h --failed 168h\n  holdfast retention set --completed archived --failed 168h",
+		Example: "  holdfast retention set --completed 24h --failed 720h --when-full-after 1h\n  holdfast retention set --kind email --completed 1h --failed 168h\n  holdfast retention set --completed archived --failed 168h",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().Var(&completed, "completed", "retention period of successful processes, for example 24h, or \"archived\"; 0 means forever")
 	cmd.Flags().Var(&failed, "failed", "retention period of all other finished processes, for example 720h, or \"archived\"; 0 means forever")
+	cmd.Flags().DurationVar(&whenFull, "when-full-after", 0, "age from which successful processes may be deleted to make room, for example 1h (default: never)")
 	cmd.Flags().StringVar(&kind, "kind", "", "apply the rule only to this `kind`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags := cmd.Flags()
@@ -99,10 +104,17 @@ deleted by age for ten minutes after a leader change.`,
 			return cmdline.Usagef("--kind", "--kind is empty: omit it to set the default rule")
 		case completed.Duration < 0 || failed.Duration < 0:
 			return cmdline.Usagef("--completed", "a retention period must not be negative")
+		case whenFull != 0 && whenFull < registry.MinRetentionMs*time.Millisecond:
+			return cmdline.Usagef("--when-full-after", "--when-full-after %v is too short: use at least 1m, and more than any client retries a submit", whenFull)
+		case completed.Duration > 0 && whenFull >= completed.Duration:
+			return cmdline.Usagef("--when-full-after", "--when-full-after %v would have no effect: it must be shorter than --completed %v", whenFull, completed.Duration)
 		}
 		rule := registry.RetentionRule{
 			Kind: kind, CompletedMs: roundedUp(completed.Duration), FailedMs: roundedUp(failed.Duration),
 			CompletedArchived: completed.archived, FailedArchived: failed.archived,
+		}
+		if whenFull > 0 {
+			rule.WhenFullAfterMs = new(roundedUp(whenFull))
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			var status registry.Archive
@@ -113,7 +125,7 @@ deleted by age for ten minutes after a leader change.`,
 					return err
 				}
 			}
-			if err := s.SetRetention(ctx, rule); err != nil {
+			if err := replaceRule(ctx, s, rule); err != nil {
 				return err
 			}
 			older, more, err := countOutlived(ctx, s, rule, status.ID != "")
@@ -127,14 +139,14 @@ deleted by age for ten minutes after a leader change.`,
 				WaitMs int64 `json:"wait_ms,omitempty"`
 			}{rule, older, wait.Milliseconds()}, func(t *ui.Table) {
 				t.Row("kind", ofKind(rule.Kind))
-				t.Row("completed", keptFor(rule.CompletedMs, rule.CompletedArchived))
+				t.Row("completed", completedKeptFor(rule))
 				t.Row("failed", keptFor(rule.FailedMs, rule.FailedArchived))
 				text := ui.Number(uint64(older))
 				if more {
 					text = "at least " + text
 				}
 				t.Row("to delete", text+"; those that another process may need are retained longer")
-				if !deletesArchived(rule) || rule.CompletedMs+rule.FailedMs > 0 {
+				if !deletesArchived(rule) || rule.CompletedMs+rule.FailedMs > 0 || whenFull > 0 {
 					t.Row("cleanup", cleanupBegins(wait))
 				}
 				if deletesArchived(rule) && status.ID == "" {
@@ -147,6 +159,22 @@ deleted by age for ten minutes after a leader change.`,
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// replaceRule replaces the whole rule, including the field that the leader keeps if a write omits it.
+func replaceRule(ctx context.Context, s remote.Server, rule registry.RetentionRule) error {
+	whole := rule
+	whole.WhenFullAfterMs = cmp.Or(rule.WhenFullAfterMs, new(uint64))
+	err := s.SetRetention(ctx, whole)
+	switch {
+	case registry.CodeOf(err) != registry.CodeUnsupported:
+		return err
+	case rule.WhenFullAfterMs != nil:
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "rule.when_full_after_ms"},
+			"--when-full-after needs storage format 6: nothing was changed; omit the flag, or upgrade all nodes and start them without --hold-format")
+	}
+	// A cluster that rejects the field has no stored value to remove.
+	return s.SetRetention(ctx, rule)
 }
 
 // retentionWait returns how much longer the leader waits before it applies retention rules, or 0 if
@@ -198,6 +226,14 @@ func countOutlived(ctx context.Context, s remote.Server, rule registry.Retention
 
 func ofKind(kind string) string { return cmp.Or(kind, "all other kinds") }
 
+func completedKeptFor(rule registry.RetentionRule) string {
+	text := keptFor(rule.CompletedMs, rule.CompletedArchived)
+	if rule.WhenFullAfterMs != nil {
+		text += fmt.Sprintf("; when full, deleted after %v", time.Duration(*rule.WhenFullAfterMs)*time.Millisecond)
+	}
+	return text
+}
+
 func keptFor(ms uint64, archived bool) string {
 	after := "deleted after " + (time.Duration(ms) * time.Millisecond).String()
 	switch {
@@ -227,7 +263,7 @@ func (g *group) retentionList() *cobra.Command {
 				}
 				t.Row("KIND", "COMPLETED", "FAILED")
 				for _, rule := range rules {
-					t.Row(ofKind(rule.Kind), keptFor(rule.CompletedMs, rule.CompletedArchived), keptFor(rule.FailedMs, rule.FailedArchived))
+					t.Row(ofKind(rule.Kind), completedKeptFor(rule), keptFor(rule.FailedMs, rule.FailedArchived))
 				}
 				byAge := ""
 				if slices.ContainsFunc(rules, deletesArchived) {

@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+)
+
+// peerLag is what the leader knows of one peer's progress.
+type peerLag struct {
+	// lag is the number of entries at the last poll, if measured is set. It has grown growths times in
+	// a row.
+	lag      uint64
+	measured bool
+	growths  int
+	// committed is the last committed entry that the peer is known to have, or 0 if it has not responded.
+	committed uint64
+	// behindSince is when the entry after committed was appended, or zero if that is not known yet.
+	behindSince time.Time
+	// awaited is the peer's [registry.NodeStatus.AwaitedLogIndex].
+	awaited uint64
+}
+
+// watchLag polls the followers' progress while this node is the leader.
+func (n *Node) watchLag() {
+	lags := make(map[raft.ServerID]*peerLag)
+	for range ticks(n.living, n.config.Limits.LagInterval) {
+		leads := n.leader.isServing()
+		for id := range lags {
+			if _, _, member := n.raft.member(string(id)); !leads || !member {
+				delete(lags, id)
+				n.metrics.lag.DeleteLabelValues(string(id))
+				n.metrics.lagSeconds.DeleteLabelValues(string(id))
+			}
+		}
+		if !leads {
+			continue
+		}
+		awaited := n.expiry.awaited.Load()
+		for _, server := range n.raft.servers() {
+			if string(server.ID) == n.config.ID {
+				continue
+			}
+			// Until a peer reports progress, its lag counts from this first poll.
+			peer := cmp.Or(lags[server.ID], &peerLag{behindSince: time.Now()})
+			lags[server.ID] = peer
+			n.measureLag(server, peer)
+			n.metrics.lagSeconds.WithLabelValues(string(server.ID)).Set(n.lagAge(peer).Seconds())
+			awaited = max(awaited, peer.awaited)
+		}
+		n.padLog(awaited)
+	}
+}
+
+// measureLag polls one peer. It raises no alarm for a peer that is unreachable or has no leader contact,
+// which other checks report.
+func (n *Node) measureLag(server raft.Server, peer *peerLag) {
+	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
+	defer cancel()
+	status, err := n.config.Peers.NodeStatus(ctx, string(server.ID))
+	// A peer that has restarted reports less than it has, until it hears from the leader.
+	if committed := max(status.CommitIndex, status.AppliedIndex); committed > peer.committed {
+		peer.committed, peer.behindSince = committed, time.Time{}
+	}
+	peer.awaited = status.AwaitedLogIndex
+	if err != nil || time.Duration(status.LastContactMs)*time.Millisecond > n.config.Timing.Heartbeat {
+		peer.measured = false
+		return
+	}
+	lag := excess(n.replica.applied.Load(), status.AppliedIndex)
+	n.metrics.lag.WithLabelValues(string(server.ID)).Set(float64(lag))
+	peer.growths++
+	if !peer.measured || lag <= peer.lag {
+		peer.growths = 0
+	}
+	peer.lag, peer.measured = lag, true
+	if limits := n.config.Limits; peer.growths >= limits.LagGrowths && lag > limits.LagEntries {
+		n.alarms.raise(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk and logs; if both are fine, restart it, and then the leader if that does not help",
+			"peer", server.ID, "lag_entries", lag, "grown_times", peer.growths)
+		peer.growths = 0
+	}
+}
+
+// lagAge returns the age of the oldest committed entry that a peer lacks. If that entry was compacted
+// before the leader looked, the result is the age of the first entry in the log.
+func (n *Node) lagAge(peer *peerLag) time.Duration {
+	if peer.committed >= n.raft.CommitIndex() {
+		return 0
+	}
+	if peer.behindSince.IsZero() {
+		var entry raft.Log
+		first, err := n.log.FirstIndex()
+		if err != nil || n.log.GetLog(max(first, peer.committed+1), &entry) != nil || entry.AppendedAt.IsZero() {
+			return 0 // the next poll tries again
+		}
+		peer.behindSince = entry.AppendedAt
+	}
+	return max(0, time.Since(peer.behindSince))
+}
+
+// padLog writes ticks up to the index that a member's [logExpiry] waits for. The next poll writes those
+// that are still missing.
+func (n *Node) padLog(awaited uint64) {
+	for range rules.MinTrailingLogs {
+		if n.replica.applied.Load() >= awaited {
+			return
+		}
+		if _, err := n.Propose(n.living, always(&fsm.Tick{})); err != nil {
+			return
+		}
+	}
+}
