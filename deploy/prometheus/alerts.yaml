@@ -94,6 +94,15 @@ groups:
           summary: 'Follower {{ $labels.peer }} is {{ $value }} log entries behind.'
           description: 'Check its log for a full or slow disk. If it looks healthy and the lag keeps growing, restart it.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
+      - alert: HoldfastFollowerStale
+        expr: max by (job, peer) (holdfast_follower_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Follower {{ $labels.peer }} lacks writes that were committed {{ $value | humanizeDuration }} ago.'
+          description: 'It is down, unreachable, slow, or too distant for the write rate. A recovery from its data directory would lose those writes.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-follower-is-behind
       - alert: HoldfastSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_log_append_seconds_bucket[5m]))) > 0.5
         for: 5m
@@ -121,6 +130,24 @@ groups:
           summary: 'A snapshot on {{ $labels.instance }} is corrupt.'
           description: 'Check the disk. Do not stop the node until its log shows that it has taken a new snapshot.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
+      - alert: HoldfastErasureOverdue
+        expr: holdfast_log_oldest_file_age_seconds > (holdfast_log_max_age_seconds > 0)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The oldest log segment or snapshot on {{ $labels.instance }} is {{ $value | humanizeDuration }} old, which exceeds --log-max-age.'
+          description: 'Deleted data may still be on its disk. Check that the node reaches a leader of 0.6.0 or later, and can write snapshots.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/erasure.md#old-files
+      - alert: HoldfastSetAsideDirectories
+        expr: holdfast_set_aside_directories > 0 and holdfast_log_max_age_seconds > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has before-N directories, which --log-max-age does not erase.'
+          description: 'They hold the data from before a recovery or a loss of writes. Delete them from the data directory once you no longer need them.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/erasure.md#old-files
       - alert: HoldfastOldBackup
         expr: time() - max by (job) (holdfast_backup_timestamp_seconds) > 26 * 3600
         for: 1h
