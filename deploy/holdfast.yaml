@@ -34,6 +34,10 @@ tls-key: /etc/holdfast/n1-key.pem
 # Memory that the state may use. The default is a quarter of the machine's memory.
 # state-quota: 4GiB
 
+# How long deleted or rejected data may stay in the Raft log and in snapshots. By default,
+# there is no limit. Set it on every node: see docs/operations/erasure.md.
+# log-max-age: 24h
+
 # Where inputs and results over 1 MiB are stored. A single node needs no setting; several
 # need the same bucket. Put its credentials in /etc/holdfast/holdfast.env.
 # value-store: s3://acme-holdfast/values?region=eu-west-1

@@ -7,7 +7,7 @@ nodes:
   serviceAccount: holdfast
   nodeSelector: {pool: storage}
   tolerations: [{key: storage, operator: Exists}]
-  env: [{name: HOLDFAST_LOG_LEVEL, value: debug}]
+  env: [{name: HOLDFAST_LOG_LEVEL, value: debug}, {name: HOLDFAST_LOG_MAX_AGE, value: 24h}]
 backup: {identity: backup, storageClass: cheap}
 valueStore: {claim: values, secret: bucket-keys}
 archiver: {enabled: true, args: [--keep=2160h]}

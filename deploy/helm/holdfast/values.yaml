@@ -24,12 +24,14 @@ nodes:
   serviceAccount: ""
   nodeSelector: {}
   tolerations: []
-  # Further settings, such as [{name: HOLDFAST_HOLD_FORMAT, value: "3"}].
+  # Further settings, such as [{name: HOLDFAST_HOLD_FORMAT, value: "3"}], or
+  # [{name: HOLDFAST_LOG_MAX_AGE, value: 24h}] to erase deleted jobs from the Raft log in time.
   env: []
 
 backup:
   # If you keep backups for longer, also raise valueStore.grace and relay.stepGrace. The chart
-  # checks this only for hourly, daily and weekly schedules.
+  # enforces this for hourly, daily and weekly schedules, and warns for those like "*/5 * * * *".
+  # A disaster loses all writes since the last backup: see docs/operations/backup-and-restore.md.
   schedule: "15 * * * *"
   keep: 48
   # Ends a backup that is stuck, which would block all later ones.

@@ -4,6 +4,7 @@ package architecture
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,15 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
+// notesTemplate puts the chart's notes into an object, because "helm template" does not print them.
+const notesTemplate = `
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: notes}
+data:
+  text: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}
+`
+
 // renderChart renders the chart with all options, and then the given settings, whose values are JSON.
 func renderChart(t *testing.T, settings string) (manifest, stderr string) {
 	t.Helper()
@@ -20,6 +30,9 @@ func renderChart(t *testing.T, settings string) (manifest, stderr string) {
 	// go test notices a change only in files that this process has read.
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join(root, "deploy"))); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "helm/holdfast/templates/notes.yaml"), []byte(notesTemplate), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	command := exec.Command(helm, "template", "helm/holdfast", "--values", "testdata/all-options.yaml", "--set-json", settings)
@@ -50,6 +63,7 @@ func TestChart_OptionsFitTogether(t *testing.T) {
 		want       any
 	}{
 		{"the initial members never change", peers, parseManifest(t, readDeployFile(t, "kubernetes.yaml"))[peers]},
+		{"nodes take further settings", node + "spec.containers.holdfast.env.HOLDFAST_LOG_MAX_AGE.value", "24h"},
 		{"backups follow the pods", backup + "spec.containers.backup.env.HOLDFAST_ADDRS.value", moved},
 		{"archivers follow the pods", archiver + "spec.containers.archiver.env.HOLDFAST_ADDRS.value", moved},
 		{"archivers are not nodes", archiver + label, "holdfast-archiver"},
@@ -89,6 +103,41 @@ func TestChart_RejectsMistakes(t *testing.T) {
 	} {
 		if manifest, stderr := renderChart(t, settings); manifest != "" || !strings.Contains(stderr, says) {
 			t.Errorf("%s: got the error %q, want %q", settings, stderr, says)
+		}
+	}
+}
+
+// Released charts render all of these values, so none may fail. The shortest grace period is 72h.
+func TestChart_WarnsIfFrequentBackupsOutliveValues(t *testing.T) {
+	for _, test := range []struct {
+		schedule string
+		keep     int
+		// age is that of the oldest backup, or empty if there must be no warning.
+		age string
+	}{
+		{"*/5 * * * *", 852, ""},
+		{"*/5 * * * *", 864, "72h"},
+		{"*/5 * * * *", 865, "73h"},
+		{"* * * * *", 4800, "80h"},
+		{"*/45 * * * *", 160, "80h"},
+		{"08,38 * * * *", 160, "80h"},
+		{"2/15 * * * *", 320, "80h"},
+		{"0-20/10,20,40 * * * *", 320, "80h"},
+		{"*/0 * * * *", 9000, ""},
+		{"*/5 9-17 * * *", 9000, ""},
+	} {
+		manifest, stderr := renderChart(t, fmt.Sprintf("backup.schedule=%q,backup.keep=%d", test.schedule, test.keep))
+		if manifest == "" {
+			t.Fatalf("%+v: %s", test, stderr)
+		}
+		notes := parseManifest(t, manifest)["ConfigMap/notes.data.text"].(string)
+		for _, setting := range []string{"valueStore.grace", "relay.stepGrace"} {
+			if strings.Contains(notes, "raise "+setting+" above "+test.age) != (test.age != "") {
+				t.Errorf("%+v: the notes are wrong about %s:\n%s", test, setting, notes)
+			}
+		}
+		if warns := strings.Contains(manifest, "# WARNING: backups would outlive"); warns != (test.age != "") {
+			t.Errorf("%+v: the CronJob has a warning: %v", test, warns)
 		}
 	}
 }
