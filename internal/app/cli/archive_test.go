@@ -8,7 +8,10 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func TestArchiveCommands(t *testing.T) {
@@ -65,4 +68,50 @@ func TestArchiveCommands(t *testing.T) {
 	expect(cmdline.ExitOK, "No archive is registered", "retention", "list")
 	expect(cmdline.ExitOK, "cancelled", "archive", "get", "a", "--from", url)
 	expect(cmdline.ExitError, "--accept-gap", "archive", "run", "--to", url)
+}
+
+func TestArchiveHint_JobNotFound(t *testing.T) {
+	t.Parallel()
+	paralleltest.Await(t)
+	s := newSite(t, 1)
+	expectHint := func(command, hint string) {
+		t.Helper()
+		got := s.run(strings.Fields(command + " --output text")...)
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, hint) {
+			t.Errorf("%s: %+v, want exit code 1 and %q", command, got, hint)
+		}
+	}
+	expectHint("job await gone", "job list --status any")
+
+	nodetest.Eventually(t, "the archive is registered", func() error { return s.client.RegisterArchive(t.Context(), "a", "") })
+	for _, command := range []string{
+		"job get gone", "job await gone", "job logs gone", "job logs gone --follow", "job history gone", "job tree gone",
+		"job value gone result", "job value gone 1", "job signal gone go", "job cancel gone", "job retry gone",
+		"job continue gone", "job restart gone", "process await gone", "event list gone", "event watch gone",
+	} {
+		expectHint(command, " archive get gone\n")
+	}
+
+	s.must("job", "submit", "kind", "--id", "first", "--unique", "key")
+	s.must("job", "submit", "kind", "--id", "merged", "--unique", "key")
+	expectHint("job get merged", "job list --status any")
+}
+
+// deletingServer deletes every job before a caller can await it.
+type deletingServer struct{ remote.Server }
+
+func (deletingServer) AwaitTerminal(_ context.Context, id string) (registry.ProcessAwaitOutput, error) {
+	return registry.ProcessAwaitOutput{}, registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: id}, "unknown process")
+}
+
+func TestArchiveHint_JobDeletedAfterSubmit(t *testing.T) {
+	d := newDesk(t)
+	d.server = deletingServer{d}
+	if err := d.RegisterArchive(t.Context(), "a", ""); err != nil {
+		t.Fatal(err)
+	}
+	got := d.runWith("", "job", "submit", "kind", "--id", "j", "--wait")
+	if !strings.Contains(got.stderr, "was submitted") || !strings.Contains(got.stderr, "holdfast archive get j") {
+		t.Errorf("got %+v, want the submission and the archive to be mentioned", got)
+	}
 }

@@ -17,7 +17,8 @@ import (
 // hint returns advice on how to resolve an error, or "" if the message needs none.
 func (a *app) hint(err error) string {
 	e, known := errors.AsType[*registry.Error](err)
-	if _, partial := errors.AsType[remote.PartialError](err); !known || partial {
+	// The archive also has the result of a job that was deleted while `job submit --wait` waited.
+	if _, partial := errors.AsType[remote.PartialError](err); !known || partial && !a.conn.HasArchive {
 		return ""
 	}
 	call := func(command string) string { return a.term.Program + " " + command }

@@ -42,16 +42,25 @@ func (c *Connector) CallsWith(limit time.Duration, body func(ctx context.Context
 		err := c.WithClient(func(s Server) error {
 			defer patience.Stop()
 			err := body(ctx, s, args)
-			if registry.CodeOf(err) == registry.CodeNotFound && registry.AsError(err).Fields.ProcessID != "" && c.term.Format == ui.FormatText {
-				status, _ := s.GetArchive(ctx) // it only improves a hint
-				c.HasArchive = status.ID != ""
-			}
+			c.lookForArchive(ctx, s, err)
 			return err
 		}, options...)
 		if _, partial := errors.AsType[PartialError](err); registry.CodeOf(err) == registry.CodeNoLeader && !partial {
 			return c.countAnswers(cmd.Context(), err)
 		}
 		return err
+	}
+}
+
+// lookForArchive sets HasArchive if err is about a job that retention may have deleted.
+func (c *Connector) lookForArchive(ctx context.Context, s Server, err error) {
+	if registry.CodeOf(err) != registry.CodeNotFound || c.term.Format != ui.FormatText {
+		return
+	}
+	// A field names a missing part of an existing job, and a merged submission never was a job.
+	if missing := registry.AsError(err).Fields; missing.ProcessID != "" && missing.Field == "" && missing.MergedInto == "" {
+		status, _ := s.GetArchive(ctx) // the call only improves a hint
+		c.HasArchive = status.ID != ""
 	}
 }
 
@@ -134,7 +143,9 @@ func (c *Connector) Waits(body func(ctx context.Context, s Server, w Streams, ar
 			}
 			// Without this notice, a wrong address would look like an idle process.
 			defer time.AfterFunc(SilentFor, func() { c.complainOfSilence(ctx, s) }).Stop()
-			return body(ctx, s, w, args)
+			err := body(ctx, s, w, args)
+			c.lookForArchive(ctx, s, err)
+			return err
 		}, client.WithoutSessions())
 	}
 }
