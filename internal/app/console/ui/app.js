@@ -108,10 +108,11 @@ const say = (text) => update(notice, text)
 function failed(error) {
   if (error.code === 'Unauthenticated') return login(error)
   // What was known is worth more than an empty page.
-  if (known) return say(`${error.message} Showing the last data received.`)
+  if (known) return say([`${error.message} Showing the last data received.`, error.advice && [' ', error.advice]])
   say('')
   update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Job'} not found.` : 'The request failed.')),
-    h('p', {}, error.code === 'Unsupported' ? 'This page is unavailable until all nodes are upgraded.' : error.message)))
+    h('p', {}, error.code === 'Unsupported' ? 'This page is unavailable until all nodes are upgraded.' : error.message),
+    error.advice && h('p', {}, error.advice)))
 }
 
 function login(error) {

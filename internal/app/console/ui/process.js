@@ -16,7 +16,7 @@ import { progressBar } from './progress.js'
 import { openQuestions, questionList } from './questions.js'
 import { replayAdvice } from './replay_advice.js'
 import { blockage, lineTold, ranFor, stateMark } from './rows.js'
-import { short, spaced } from './text.js'
+import { shellOperand, short, spaced } from './text.js'
 import { budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
@@ -37,6 +37,22 @@ const childrenOf = async (id) =>
 
 export async function load(params) {
   const id = params.get('id')
+  try {
+    return await loadProcess(id)
+  } catch (error) {
+    if (error.code === 'NotFound') error.advice = await archiveAdvice(id)
+    throw error
+  }
+}
+
+// archiveAdvice says how to read a job that retention may have deleted, if the cluster has an archive.
+async function archiveAdvice(id) {
+  const archive = await optional(readKept('GetArchive', {}))
+  if (!archive?.id) return undefined
+  return ['If the job has finished and been deleted, run ', h('code', {}, `holdfast archive get ${shellOperand(id)}`)]
+}
+
+async function loadProcess(id) {
   const [record, lease, wakes, grants, children] = await Promise.all([
     read('GetProcess', { process_id: id }),
     read('GetProcessLease', { process_id: id }),
