@@ -39,7 +39,7 @@ stage-simulation() {
 
 # The first seed is random, so every night has new ones.
 stage-simulation-campaign() {
-	local flags=(--runs 40 --time 1h --require 'fenced-write,deposed-read,snapshot-sent,torn-append,clock-alarm,state-full,job-expired,workflow-repaired,workflow-resumed,approval-race,budget-exhausted')
+	local flags=(--runs 40 --time 1h --require 'fenced-write,deposed-read,snapshot-sent,torn-append,clock-alarm,state-full,job-expired,job-deleted-early,log-expired,workflow-repaired,workflow-resumed,approval-race,budget-exhausted')
 	supports_overlay || flags+=(--unrepeatable)
 	"$scratch/jepsen" simulate "${flags[@]}"
 }

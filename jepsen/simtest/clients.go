@@ -88,6 +88,7 @@ func (s *simulation) write() bool {
 	s.lastWrite++
 	op := s.operator.Do(s.ctx, registration(fmt.Sprint("write-", s.lastWrite)))
 	s.lastWriteError = op.Error
+	s.lastWriteMs = op.Info.ClockMs
 	s.checkClock(op.Info.ClockMs)
 	return op.Outcome == history.OK
 }

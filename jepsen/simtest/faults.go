@@ -162,21 +162,31 @@ func (p *process) takeSnapshot() {
 // whole headroom. That has the effect of a full state, without the cost of filling one.
 func (s *simulation) fillState(leader *member) {
 	percent := 99 + s.random.Uint64N(55)
-	settings := s.settings
-	settings.StateQuota = leader.status().StateBytes * 100 / percent
 	s.stateFull.Store(true)
-	full := s.others(leader)[0]
-	s.stop(full)
-	s.startWith(full, settings)
+	full := s.restartFollowerWithQuota(leader, leader.status().StateBytes*100/percent)
 	defer s.stop(full)
 	s.startWorkflows()
 	time.Sleep(between(s.random, 0, time.Second))
 	s.trace.printf("the state is at %d%% of the quota of %s", percent, full.id)
-	s.await(10*time.Second, func() bool {
-		s.moveLeadership(full)
-		return s.await(time.Second, full.serves)
-	})
+	s.makeLeader(full)
 	time.Sleep(between(s.random, 5*time.Second, 40*time.Second))
+}
+
+func (s *simulation) restartFollowerWithQuota(leader *member, quota uint64) *member {
+	settings := s.settings
+	settings.StateQuota = quota
+	follower := s.others(leader)[0]
+	s.stop(follower)
+	s.startWith(follower, settings)
+	return follower
+}
+
+// makeLeader tries for a while to transfer the leadership to a member.
+func (s *simulation) makeLeader(m *member) {
+	s.await(10*time.Second, func() bool {
+		s.moveLeadership(m)
+		return s.await(time.Second, m.serves)
+	})
 }
 
 // maxSleep is the longest that a goroutine sleeps at one lock or channel.

@@ -184,11 +184,14 @@ func (l nodeLog) Handle(_ context.Context, record slog.Record) error {
 		return true
 	})
 	l.simulation.trace.printf("%s: %s %v", l.id, record.Message, attrs)
+	if record.Message == "removed expired log entries and snapshots" {
+		l.simulation.count("log-expired")
+	}
 	for _, a := range attrs {
 		switch {
 		case a.Key == "watchdog" && a.Value.String() == "clock" && l.simulation.clocksWrong.Load():
 			l.simulation.count("clock-alarm")
-		case a.Key == "watchdog" && a.Value.String() == "state_quota" && l.isFull:
+		case a.Key == "watchdog" && a.Value.String() == "state_quota" && l.hasSmallQuota:
 		case a.Key == "watchdog":
 			l.simulation.violated("%s raises an alarm: %s %v", l.id, record.Message, attrs)
 		case a.Key == "index" && record.Message == "wrote a snapshot":

@@ -22,11 +22,7 @@ const (
 	submitInterval = 4300 * time.Millisecond
 	// finishLimit is how long jobs have to finish after the last fault.
 	finishLimit = 10 * time.Minute
-	// retentionPeriod is how long finished jobs are retained.
-	retentionPeriod = 10 * time.Minute
 )
-
-var retentionRule = registry.RetentionRule{Kind: jobKind, CompletedMs: uint64(retentionPeriod.Milliseconds())}
 
 // ledger submits jobs, records what their handlers do, and checks it.
 type ledger struct {
@@ -37,9 +33,9 @@ type ledger struct {
 	mu      sync.Mutex
 	lastRun int
 	steps   map[stepID]*stepHistory
-	// unfinished has the submitted jobs whose result has not arrived, and finished when it did.
+	// unfinished has the submitted jobs whose result has not arrived, and finished the others.
 	unfinished map[string]plan
-	finished   map[string]time.Time
+	finished   map[string]work.Job
 }
 
 type stepID struct{ job, name string }
@@ -58,13 +54,13 @@ type stepRun struct {
 }
 
 func newLedger(s *simulation) *ledger {
-	return &ledger{simulation: s, steps: make(map[stepID]*stepHistory), unfinished: make(map[string]plan), finished: make(map[string]time.Time)}
+	return &ledger{simulation: s, steps: make(map[stepID]*stepHistory), unfinished: make(map[string]plan), finished: make(map[string]work.Job)}
 }
 
 // start starts the workers, and submits jobs until ctx is done.
 func (l *ledger) start(ctx context.Context, running *sync.WaitGroup) {
 	l.producer = l.dial(l.network.Attach(producerHost))
-	l.must(l.producer.SetRetention(ctx, retentionRule))
+	l.setRetention(ctx)
 	for _, host := range workerHosts {
 		w := &worker{host: clientHost(host)}
 		l.workers = append(l.workers, w)
@@ -101,13 +97,21 @@ func (l *ledger) submit(id string, p plan) {
 	var result int
 	l.insist("await "+id, func() (err error) {
 		result, err = work.Await[int](l.ctx, l.producer, id)
+		if failure, ok := errors.AsType[*work.Failure](err); ok && p.Fails && failure.Code == plannedFailure {
+			return nil
+		}
+		return err
+	})
+	var job work.Job
+	l.insist("read "+id, func() (err error) {
+		job, err = work.Status(l.ctx, l.producer, id)
 		return err
 	})
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.unfinished, id)
-	l.finished[id] = time.Now()
-	if last := l.history(id, lastStep); result != last.recorded {
+	l.finished[id] = job
+	if last := l.history(id, lastStep); job.State == registry.StateCompleted && result != last.recorded {
 		l.violated("%s has the result %d, but its last step has %+v", id, result, *last)
 	}
 }
@@ -165,31 +169,6 @@ func (l *ledger) checkStep(job, name string, h *stepHistory) {
 	}
 }
 
-// checkRetention checks that exactly the expired jobs are deleted. The leader must have been
-// applying the rule for a while.
-func (l *ledger) checkRetention() {
-	// A pass runs once a minute. A result reaches the producer late if a fault intervenes.
-	const passLag, resultLag = 90 * time.Second, 3 * time.Minute
-	now, retained := time.Now(), make(map[string]bool)
-	for _, job := range l.list() {
-		retained[job.ID] = true
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for id, at := range l.finished {
-		switch age := now.Sub(at); {
-		case age < 0:
-		case retained[id] && age > retentionPeriod+passLag+l.clockLead:
-			l.violated("retention has not deleted %s, which finished %v ago", id, age)
-		case !retained[id] && age < retentionPeriod-resultLag:
-			l.violated("%s is deleted, although it finished only %v ago", id, age)
-		case !retained[id]:
-			l.count("job-expired")
-			delete(l.finished, id)
-		}
-	}
-}
-
 // list returns all jobs that the cluster has.
 func (l *ledger) list() (jobs []work.Job) {
 	l.insist("list the jobs", func() error {
@@ -222,7 +201,7 @@ func (l *ledger) checkEnd() {
 	l.awaiting.Wait()
 	// The schedule's latest jobs may still be running.
 	for _, job := range l.list() {
-		if job.State != registry.StateCompleted && job.SubmittedAt.Before(end.Add(-finishLimit)) {
+		if job.State != registry.StateCompleted && job.Code != plannedFailure && job.SubmittedAt.Before(end.Add(-finishLimit)) {
 			l.abort("%s is %s", job.ID, job.State)
 		}
 	}

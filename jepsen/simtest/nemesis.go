@@ -115,9 +115,16 @@ func (s *simulation) injectFaults(ctx context.Context) {
 			term, termBegan = leader.CurrentTerm(), time.Now()
 		}
 		s.spareLeader = len(s.Faults) == 0 && time.Since(began) > nextCalm
+		if s.spareLeader && s.settings.WhenFullAfter > 0 && !leader.hasSmallQuota {
+			// The usual quota would take too long to fill.
+			follower := s.restartFollowerWithQuota(leader, quotaFactor*leader.status().StateBytes)
+			s.makeLeader(follower)
+			continue
+		}
 		if s.spareLeader && time.Since(termBegan) > calmFor {
-			s.jobs.checkRetention()
+			s.jobs.checkRetention(leader)
 			nextCalm += time.Hour
+			continue
 		}
 		if s.spareLeader {
 			s.inject(leader, s.draw(all, func(f fault) bool { return f.mild })...)

@@ -49,8 +49,8 @@ type process struct {
 	started    time.Time
 	// mayExit is set by a fault that a watchdog should respond to.
 	mayExit atomic.Bool
-	// isFull means that the state may exceed the quota of this process.
-	isFull bool
+	// hasSmallQuota means that the state may exceed the quota of this process.
+	hasSmallQuota bool
 	// tear, if set, damages the copy of the data directory after a crash.
 	tear atomic.Pointer[func(dir string) error]
 	// leaving is set once the operator has begun to remove the node.
@@ -109,14 +109,14 @@ func (s *simulation) startWith(m *member, settings Settings) {
 	}
 	s.crash(m)
 	p := &process{simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.Attach(m.host), discarded: make(chan struct{})}
-	p.isFull = settings.StateQuota < s.settings.StateQuota
+	p.hasSmallQuota = settings.StateQuota < s.settings.StateQuota
 	started, err := node.Start(context.Background(), node.Config{
 		ID: m.id, DataDir: m.dir, Socket: p.endpoint, Peers: m.founders, Advertise: addrOf(m.host), CountFromOne: true,
 		Timing:          cluster.Timing{Heartbeat: settings.Heartbeat, Election: settings.Heartbeat, LeaderLease: settings.leaderLease(), Commit: settings.Commit},
 		SnapshotEntries: settings.SnapshotEntries, SnapshotInterval: settings.SnapshotInterval, TrailingLogs: uint64(settings.TrailingLogs),
 		// Faults cause more snapshot transfers than the watchdog tolerates. See process.installed.
 		// The default of LogBytes would depend on the free space of the real disk.
-		Limits: cluster.Limits{Installs: 1000, LagInterval: 15 * time.Second, LogBytes: 256 << 20, StateBytes: settings.StateQuota},
+		Limits: cluster.Limits{Installs: 1000, LagInterval: 15 * time.Second, LogBytes: 256 << 20, StateBytes: settings.StateQuota, LogMaxAge: settings.LogMaxAge},
 		// The default would log the limit of open files on some hosts.
 		ClientLimits: transport.Limits{Connections: 200},
 		Logger:       slog.New(nodeLog{p}), Fatal: p.fatal, Clock: m.clock,

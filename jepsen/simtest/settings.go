@@ -14,6 +14,8 @@ type Settings struct {
 	SnapshotInterval  time.Duration
 	TrailingLogs      int
 	StateQuota        uint64
+	// WhenFullAfter is the minimum age of the retention rule. Like LogMaxAge, it is off if 0.
+	WhenFullAfter, LogMaxAge time.Duration
 
 	LeaseTTL    time.Duration
 	WorkerSlots int
@@ -33,6 +35,7 @@ func (o Options) Settings() Settings {
 	general, scripts := FaultNames()
 	s := Settings{
 		Heartbeat: time.Second, Commit: time.Second, SnapshotEntries: 512, SnapshotInterval: 5 * time.Second, TrailingLogs: 64, StateQuota: 1 << 30,
+		WhenFullAfter: 2 * time.Minute, LogMaxAge: 10 * time.Minute,
 		LeaseTTL: 10 * time.Second, WorkerSlots: 10, StepSlots: 3, Prefetch: true,
 		YieldOneIn: 30, FaultInterval: 30 * time.Second, Faults: general,
 	}
@@ -44,6 +47,8 @@ func (o Options) Settings() Settings {
 	}
 	if len(o.Faults) > 0 {
 		s.Faults, s.FaultInterval = o.Faults, 0
+		// A script relies on the log and the snapshots that it has arranged.
+		s.LogMaxAge = 0
 	}
 	return s
 }
@@ -55,6 +60,8 @@ func (s *Settings) draw(random *rand.Rand) {
 	s.SnapshotEntries = choose[uint64](random, 128, 512, 4096)
 	s.SnapshotInterval = choose(random, time.Second, 5*time.Second)
 	s.TrailingLogs = choose(random, 64, 64, 200)
+	s.WhenFullAfter = choose(random, 0, time.Minute, 5*time.Minute)
+	s.LogMaxAge = choose(random, 0, 0, time.Minute, 10*time.Minute)
 	s.LeaseTTL = choose(random, 3*time.Second, 10*time.Second, 30*time.Second)
 	s.WorkerSlots = choose(random, 2, 4, 16)
 	s.StepSlots = choose[uint64](random, 1, 3)

@@ -87,6 +87,7 @@ type simulation struct {
 	operator                   *workload.Client
 	lastID, lastDir, lastFault int
 	lastWrite                  int
+	lastWriteMs                uint64
 	lastWriteError             string
 	// spareLeader is set while faults must not depose the leader.
 	spareLeader bool

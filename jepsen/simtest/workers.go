@@ -20,6 +20,8 @@ const (
 	scheduleName = "tick"
 	tickInterval = 30 * time.Second
 	signalName   = "go"
+	// plannedFailure is the code of a job whose plan is to fail.
+	plannedFailure = "planned"
 )
 
 // plan is the input of a job, and says what its handler does between its first and its last step.
@@ -33,6 +35,8 @@ type plan struct {
 	Children int
 	// AwaitChild waits for a submitted job while a step runs.
 	AwaitChild bool
+	// Fails makes the job fail instead of running its last step.
+	Fails bool
 }
 
 func drawPlan(random *rand.Rand) plan {
@@ -50,6 +54,8 @@ func drawPlan(random *rand.Rand) plan {
 		p.Children = 1 + random.IntN(2)
 	case 6:
 		p.AwaitChild = true
+	case 7:
+		p.Fails = true
 	}
 	return p
 }
@@ -111,6 +117,8 @@ func (l *ledger) handle(ctx context.Context, run *work.Run, p plan) (int, error)
 		_, err = work.All(ctx, children...)
 	case p.AwaitChild:
 		err = l.awaitChild(ctx, run)
+	case p.Fails:
+		err = work.Fail(plannedFailure, errors.New("a permanent failure"))
 	}
 	if err != nil {
 		return 0, err
