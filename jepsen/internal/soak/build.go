@@ -13,6 +13,8 @@ import (
 // speeds up retention, but it wraps the log store and the transport, whose goroutines are measured.
 var smallLimits = []variant.Edit{
 	{File: "cluster/retention.go", Old: "retentionInterval = time.Minute", New: "retentionInterval = time.Second"},
+	// A small quota would instead reject jobs whenever a fault delays their deletion.
+	{File: "cluster/retention_when_full.go", Old: "health.Share(r.config.Limits.StateBytes,", New: "health.Share(100,"},
 	{File: "cluster/internal/watchhub/ring_buffer.go", Old: "windowChanges = 1 << 16", New: "windowChanges = 1 << 10"},
 	{File: "cluster/wal/log.go", Old: "fullBytes = 16 << 20", New: "fullBytes = 512 << 10"},
 	{File: "internal/app/node/log.go", Old: "recentLogBytes = 1 << 20", New: "recentLogBytes = 16 << 10"},

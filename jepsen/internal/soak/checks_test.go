@@ -120,6 +120,26 @@ func TestCompareReplicas(t *testing.T) {
 	}
 }
 
+func TestCheckAges(t *testing.T) {
+	const oldest, youngest = "\nholdfast_log_oldest_file_age_seconds ", "\nholdfast_retention_youngest_deleted_seconds "
+	s := &soak{result: new(Result)}
+	check := func(metrics string) error { return s.checkAges("n1", []byte(metrics)) }
+	for _, metrics := range []string{"", oldest + "60.001"} {
+		if err := check(metrics); err == nil || errors.Is(err, errViolation) {
+			t.Errorf("%q gave %v, want an error that is retried", metrics, err)
+		}
+	}
+	must(t, check(oldest+"60"))
+	if s.result.DeletedEarly {
+		t.Error("an absent gauge counts as a deletion")
+	}
+	must(t, check(oldest+"1"+youngest+"60"))
+	if !s.result.DeletedEarly {
+		t.Error("the deletion is not recorded")
+	}
+	wantViolation(t, check(oldest+"1"+youngest+"59.999"))
+}
+
 func TestProcess_OnlyItsOwnExitIsAViolation(t *testing.T) {
 	ctx, abort := context.WithCancelCause(t.Context())
 	s := &soak{Options: Options{Dir: t.TempDir()}, abort: abort}

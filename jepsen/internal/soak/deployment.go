@@ -30,6 +30,7 @@ var languages = []string{"go", "python", "typescript"}
 // nodeFlags compact the log several times a minute, and keep a slow disk from stopping a node.
 var nodeFlags = []string{
 	"--pprof", "--snapshot-entries", "512", "--snapshot-interval", "2s", "--trailing-logs", "1024", "--append-limit", hangTimeout.String(),
+	"--log-max-age", logMaxAge.String(),
 }
 
 // deployment is the system under test.
@@ -172,7 +173,8 @@ func (s *soak) startServices(ctx context.Context) error {
 		// The ID of a job that is deleted early cannot hide a second delivery of its outbox row.
 		archived := registry.RetentionRule{CompletedArchived: true}
 		aged := registry.RetentionRule{Kind: orderKind("go"), CompletedMs: registry.MinRetentionMs}
-		return errors.Join(s.admin.SetRetention(ctx, archived), s.admin.SetRetention(ctx, aged))
+		whenFull := registry.RetentionRule{Kind: orderKind("python"), WhenFullAfterMs: new(uint64(whenFullAfter.Milliseconds()))}
+		return errors.Join(s.admin.SetRetention(ctx, archived), s.admin.SetRetention(ctx, aged), s.admin.SetRetention(ctx, whenFull))
 	})
 }
 

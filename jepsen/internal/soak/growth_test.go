@@ -44,7 +44,7 @@ func TestGrows(t *testing.T) {
 
 // steadyRun has a sample for each of 30 minutes, and grows only during its warm-up.
 func steadyRun() *Result {
-	r := &Result{Options: Options{WarmUp: 14 * time.Minute}, Faults: []Fault{{Detail: "<b>fault"}}}
+	r := &Result{Options: Options{WarmUp: 14 * time.Minute}, Faults: []Fault{{Detail: "<b>fault"}}, DeletedEarly: true}
 	for minute := 1; minute <= 30; minute++ {
 		r.Samples = append(r.Samples, Sample{
 			At:    time.Duration(minute) * time.Minute,
@@ -70,6 +70,7 @@ func TestConclude(t *testing.T) {
 		{name: "no samples", change: func(r *Result) { r.Samples = nil }, banner: `open">Inconclusive: the run is too short`},
 		{name: "few samples", change: func(r *Result) { r.Samples = r.Samples[20:] }, banner: `open">Inconclusive: the run is too short`},
 		{name: "no fault", change: func(r *Result) { r.Faults = nil }, banner: `open">Inconclusive: no fault`},
+		{name: "no early deletion", change: func(r *Result) { r.DeletedEarly = false }, banner: `open">Inconclusive: no job was deleted`},
 		{name: "few minutes", banner: `open">Inconclusive: the run is too short`, change: func(r *Result) {
 			r.Options.WarmUp /= 2
 			for i := range r.Samples {

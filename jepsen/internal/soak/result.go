@@ -23,6 +23,8 @@ type Result struct {
 	Trends       []Trend  `json:"trends"`
 	Faults       []Fault  `json:"faults"`
 	Samples      []Sample `json:"samples"`
+	// DeletedEarly means that a leader has deleted jobs to make room.
+	DeletedEarly bool `json:"deleted_early"`
 }
 
 // Fault lasts from its injection until the cluster has recovered.
@@ -73,6 +75,9 @@ func (r *Result) missingEvidence() string {
 	}
 	if len(r.Faults) == 0 {
 		return "no fault was injected: lower --fault-every"
+	}
+	if !r.DeletedEarly {
+		return "no job was deleted to make room: read the nodes' logs"
 	}
 	for _, language := range languages {
 		worker := measuredWorker(language)

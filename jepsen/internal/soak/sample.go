@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strconv"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // measures are the values of one source, such as a worker, by name.
@@ -90,13 +92,14 @@ var nodeMeasures = []struct {
 }
 
 func (s *soak) measureNode(ctx context.Context, into measures) error {
+	node := s.cluster.Node(measuredNode)
 	// This is also the first of the two collections that it takes to empty a sync.Pool.
-	profile, err := s.getFromNode(ctx, "/debug/pprof/heap?gc=1")
+	profile, err := s.getFromNode(ctx, node, "/debug/pprof/heap?gc=1")
 	if err != nil {
 		return err
 	}
 	for _, measure := range nodeMeasures {
-		page, err := s.getFromNode(ctx, measure.path)
+		page, err := s.getFromNode(ctx, node, measure.path)
 		if err != nil {
 			return err
 		}
@@ -115,8 +118,8 @@ func (s *soak) measureNode(ctx context.Context, into measures) error {
 	return os.WriteFile(filepath.Join(s.Dir, name), profile, 0o600)
 }
 
-func (s *soak) getFromNode(ctx context.Context, path string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+s.cluster.Node(measuredNode).HTTPAddr+path, nil)
+func (s *soak) getFromNode(ctx context.Context, node *localcluster.Node, path string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+node.HTTPAddr+path, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -100,6 +100,9 @@ func (s *soak) round(ctx context.Context) error {
 	if err := s.checkFencing(ctx); err != nil {
 		return err
 	}
+	if err := s.checkExpiry(ctx); err != nil {
+		return err
+	}
 	// A leader has more goroutines and connections, so all samples must find the node in one role.
 	if err := s.makeLeader(ctx, measuredNode); err != nil {
 		return err
