@@ -67,6 +67,7 @@ func (s *erasureSite) prepare() {
 	noError(s.T, worksql.CreateTables(s.Context(), s.application.DB))
 	stopArchiver := s.startArchiver()
 	s.must("job", "submit", "echo", `"stays"`, "--id", "bystander", "--label", "person=p-1")
+	s.must("job", "cancel", "bystander") // running it would record the worker's ID, which has a marker
 	s.storePersonalData()
 	s.awaitArchived()
 	stopArchiver()
