@@ -105,5 +105,5 @@ def test_ciphertext_differs_by_person_and_field(text: str) -> None:
 
 
 def history(job: Job[None]) -> str:
-    command = [find_binary(), "job", "history", job.id, "--output", "json"]
+    command = [str(find_binary()), "job", "history", job.id, "--output", "json"]
     return subprocess.check_output(command, text=True)
