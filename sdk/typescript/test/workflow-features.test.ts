@@ -372,13 +372,16 @@ test("a test worker finds a step that changes a variable", async () => {
 for (const once of [false, true]) {
   test(`a lost lease aborts a step, and the workflow sees nothing of it, once: ${once}`, async () => {
     const seen = new Set<number>();
-    const id = await h.start((run) => {
-      const pay = (step: Step) => (run.attempt === 1 ? h.revokeLease(run.id).then(() => stall(step)) : "paid");
+    const program = (run: WorkflowRun) => {
+      // The node would take a release for the worker's own, and not report the lease as lost.
+      const revoke = () => h.revokeLease(run.id, { failure: { code: "revoked", message: "revoked" } });
+      const pay = (step: Step) => (run.attempt === 1 ? revoke().then(() => stall(step)) : "paid");
       return run
         .step("pay", pay, { once })
         .catch(codeOf)
         .finally(() => seen.add(run.attempt));
-    });
+    };
+    const id = await h.start(program, { attempts: 2 });
     assert.equal(await app.result(id), once ? "outcome_unknown" : "paid");
     await eventually(() => eventsOf(id).includes("attempt lost"));
     assert.ok(!seen.has(1));

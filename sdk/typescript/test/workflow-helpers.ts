@@ -195,10 +195,10 @@ export class Harness {
   }
 
   /** Ends a job's lease behind its worker's back. */
-  async revokeLease(id: string): Promise<void> {
+  async revokeLease(id: string, outcome: object = { release: true }): Promise<void> {
     const lease = JSON.parse(await call(this.node, "GetProcessLease", { process_id: id })) as Record<string, unknown>;
     const { lease_token: token, fencing_token } = lease;
-    const attempts = [{ lease: { job_id: id, token, fencing_token }, release: true }];
+    const attempts = [{ lease: { job_id: id, token, fencing_token }, ...outcome }];
     assert.doesNotMatch(await call(this.node, "FinishJobs", { attempts }), /"definite"/);
   }
 }
