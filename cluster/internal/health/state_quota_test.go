@@ -38,3 +38,27 @@ func TestMemoryFinding_Advice(t *testing.T) {
 		}
 	}
 }
+
+func TestMemoryFinding_NoForecastUntilTheRuleHasFailedToMakeRoom(t *testing.T) {
+	makesRoom := registry.RetentionRule{CompletedMs: 86_400_000, WhenFullAfterMs: new(uint64(3_600_000))}
+	ofOneKind := makesRoom
+	ofOneKind.Kind = "email"
+	for name, test := range map[string]struct {
+		rule     registry.RetentionRule
+		percent  uint64
+		forecast bool
+	}{
+		"a rule by age":        {registry.RetentionRule{CompletedMs: 86_400_000}, 60, true},
+		"a rule by size":       {makesRoom, 70, false},
+		"beyond its threshold": {makesRoom, 75, true},
+		"only for one kind":    {ofOneKind, 60, true},
+	} {
+		c := healthyChecker()
+		c.Retention([]registry.RetentionRule{test.rule})
+		status := registry.NodeStatus{StateBytes: test.percent << 20, StateQuota: 100 << 20, StateFullMs: uint64(c.Now.UnixMilli()) + 3_600_000}
+		c.memory(&registry.MemberStatus{ID: c.Status.Leader, NodeStatus: status})
+		if forecast := len(c.found) == 1; forecast != test.forecast {
+			t.Errorf("%s: the findings are %+v", name, c.found)
+		}
+	}
+}
