@@ -3,13 +3,12 @@ package backupcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -98,7 +97,8 @@ complete, so a failure leaves an existing file untouched. If FILE is -, the back
 to stdout and is complete only if the exit code is 0.
 
 With --keep, FILE is a directory. The backup gets a timestamped name in it, and the
-oldest backups beyond that number are then deleted.
+oldest backups beyond that number are then deleted. If the cluster has started empty in
+place of another, the last backup of that other cluster stays until you delete it.
 
 A backup contains lease tokens and payloads: restrict access to it. Of inputs and results
 over 1 MiB it has only references, so back up the value store too.`,
@@ -108,8 +108,9 @@ over 1 MiB it has only references, so back up the value store too.`,
 	cmd.Flags().UintVar(&keep, "keep", 0, "save into a directory, and retain this `number` of backups in it")
 	cmd.RunE = g.conn.CallsWithin(maxBackupTime, func(ctx context.Context, s remote.Server, args []string) error {
 		if args[0] == "-" {
-			report, err := g.receiveBackup(ctx, s, g.term.Stdout)
+			summary, bytes, err := g.receiveBackup(ctx, s, g.term.Stdout)
 			if err == nil {
+				report := newBackupReport("", bytes, summary)
 				fmt.Fprintf(g.term.Stderr, "saved %s at revision %d, %d bytes\n", ui.Count(int(report.Processes), "process"), report.Revision, report.Bytes)
 				if text := report.excludedText(); text != "" {
 					fmt.Fprintln(g.term.Stderr, "not included:", text)
@@ -118,63 +119,39 @@ over 1 MiB it has only references, so back up the value store too.`,
 			return err
 		}
 		file := args[0]
-		if info, err := os.Stat(file); keep > 0 {
+		switch info, err := os.Stat(file); {
+		case keep > 0 && err != nil:
+			return fmt.Errorf("--keep needs an existing directory: %w", err)
+		case keep > 0:
 			file = filepath.Join(args[0], time.Now().UTC().Format(backupName))
-		} else if err == nil && info.IsDir() {
+		case err == nil && info.IsDir():
 			return cmdline.Usagef("file", "%s is a directory: add --keep NUMBER, or name a file in it", file)
 		}
-		var report backupReport
+		var summary fsm.Summary
+		var bytes int64
 		if err := cluster.WriteFile(file, func(file io.Writer) (err error) {
-			report, err = g.receiveBackup(ctx, s, file)
+			summary, bytes, err = g.receiveBackup(ctx, s, file)
 			return err
 		}); err != nil {
 			return err
 		}
-		report.File = file
 		if keep > 0 {
-			if err := removeOldBackups(file, int(min(keep, maxKept))); err != nil {
+			lost, err := rotate(file, &summary, int(min(keep, maxKept)))
+			for _, retained := range lost {
+				g.term.Log(slog.LevelWarn).Logger().Warn("the last backup of an earlier cluster is retained: restore it if this cluster has replaced a lost one, and otherwise delete that cluster's backups", "file", retained)
+			}
+			if err != nil {
 				return fmt.Errorf("the backup was saved, but removing older backups failed: %w", err)
 			}
 		}
+		report := newBackupReport(file, bytes, summary)
 		return g.term.Emit(report, report.rows)
 	})
 	return cmd
 }
 
-// backupName is the time layout of backup file names, which therefore sort chronologically.
-const backupName = "holdfast-20060102T150405Z.hfs"
-
-// maxKept caps --keep at a number that no directory reaches.
-const maxKept = 1 << 30
-
-// removeOldBackups deletes all but keep backups from the directory of newest. It never deletes
-// newest itself, even if the clock was set back.
-func removeOldBackups(newest string, keep int) error {
-	others, err := backupsIn(filepath.Dir(newest))
-	if err != nil {
-		return err
-	}
-	others = slices.DeleteFunc(others, func(file string) bool { return file == newest })
-	for _, old := range others[:max(0, len(others)-keep+1)] {
-		err = errors.Join(err, os.Remove(old))
-	}
-	return err
-}
-
-// backupsIn returns the backups that --keep has written to a directory, oldest first.
-func backupsIn(dir string) (files []string, err error) {
-	entries, err := os.ReadDir(dir) // in the order of their names
-	for _, entry := range entries {
-		if _, err := time.Parse(backupName, entry.Name()); err == nil {
-			files = append(files, filepath.Join(dir, entry.Name()))
-		}
-	}
-	return files, err
-}
-
 // receiveBackup writes a backup and checks it at the same time.
-func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer) (backupReport, error) {
-	var summary fsm.Summary
+func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer) (summary fsm.Summary, bytes int64, err error) {
 	read, check := io.Pipe()
 	checked := make(chan error, 1)
 	go func() {
@@ -183,11 +160,10 @@ func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer
 		read.CloseWithError(err)
 		checked <- err
 	}()
-	var bytes int64
 	progress := g.term.NewProgress()
 	options := registry.OptionsFrom(ctx)
 	options.BackupFormat = fsm.NewestFormat
-	err := s.SaveBackup(registry.WithOptions(ctx, options), func(part registry.BackupPart) error {
+	err = s.SaveBackup(registry.WithOptions(ctx, options), func(part registry.BackupPart) error {
 		if _, err := to.Write(part.Data); err != nil {
 			return fmt.Errorf("write the backup: %w", err)
 		}
@@ -201,7 +177,7 @@ func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer
 	if corrupt := <-checked; err == nil && corrupt != nil {
 		err = fmt.Errorf("the received backup is corrupt, try again: %w", corrupt)
 	}
-	return newBackupReport("", bytes, summary), err
+	return summary, bytes, err
 }
 
 func (g *group) backupInspect() *cobra.Command {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 
@@ -106,6 +105,8 @@ read the files.`,
 
 type recovered struct {
 	ClusterID string `json:"cluster_id"`
+	// Backup is the file that was restored, if any.
+	Backup string `json:"backup,omitempty"`
 	// OldFiles is the directory to which the previous files were moved.
 	OldFiles string `json:"old_files,omitempty"`
 	// VoidTokens are those of the old cluster that the new one does not accept. Tokens that
@@ -140,8 +141,8 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 		return g.emitRecovered(recovered{ClusterID: folder.ClusterID, OldFiles: kept}, folder.NodeID)
 	}
 	var old *cluster.OldState
+	var backup string
 	if f.backup != "" {
-		var backup string
 		if backup, err = newestBackup(f.backup); err == nil {
 			old, err = cluster.ReadBackup(f.dataDir, backup)
 		}
@@ -190,12 +191,13 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	if err != nil {
 		return refuse(err)
 	}
-	return g.emitRecovered(recovered{clusterID, kept, void, check, pending}, to.ID)
+	return g.emitRecovered(recovered{clusterID, backup, kept, void, check, pending}, to.ID)
 }
 
 func (g *group) emitRecovered(r recovered, nodeID string) error {
 	return g.term.Emit(r, func(t *ui.Table) {
 		t.Row("cluster id", r.ClusterID)
+		t.Fact("backup", r.Backup)
 		t.Fact("old files", r.OldFiles)
 		t.Row("next", "start "+nodeID+" as usual, then add the other nodes: holdfast cluster add")
 		if r.Values != nil {
@@ -221,21 +223,6 @@ func (g *group) emitRecovered(r recovered, nodeID string) error {
 			t.Line(command)
 		}
 	})
-}
-
-// newestBackup returns path if it is a file, or the newest backup in it if it is a directory.
-func newestBackup(path string) (string, error) {
-	if info, err := os.Stat(path); err != nil || !info.IsDir() {
-		return path, err
-	}
-	files, err := backupsIn(path)
-	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("directory %s has no backup named like %s: specify the file", path, backupName)
-	}
-	if err != nil {
-		return "", err
-	}
-	return files[len(files)-1], nil
 }
 
 // checkOthersGone returns an error if another member of the old cluster
