@@ -96,6 +96,27 @@ func TestWhenFull_TenTimesTheQuotaPassesThrough(t *testing.T) {
 	})
 }
 
+func TestWhenFull_OutputStreamsKeepTheirPeriodAtTheRulesLevel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const quota = 1 << 20
+		c := newTestCluster(t, 1, func(config *Config) { config.Limits.StateBytes = quota })
+		n, success := c.leader(), registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}
+		want := func(when string, retention time.Duration) {
+			t.Helper()
+			if got := n.streamRetention(); got != retention {
+				t.Errorf("%s, streams are retained for %v", when, got)
+			}
+		}
+		runJob(t, n, "large", "", quota*72/100, success)
+		want("without a rule", minStreamRetention)
+		rule := registry.RetentionRule{WhenFullAfterMs: new(uint64(hourMs))}
+		c.eventually("the rule is set", func() bool { return n.SetRetention(t.Context(), rule) == nil })
+		want("with the rule", DefaultStreamRetention)
+		runJob(t, n, "more", "", quota/10, success)
+		want("when the rule frees nothing", minStreamRetention)
+	})
+}
+
 func TestWhenFull_NeedsFormat6(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := newTestCluster(t, 1, func(config *Config) { config.ReadsFormat = 5 }).leader()

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
@@ -90,12 +91,25 @@ func (s *stateQuota) discardText(c *fsm.Command) {
 	c.Body = gaps
 }
 
-// expireStreams drops the text of jobs that finished long enough ago, or sooner if memory is short.
-func (n *Node) expireStreams(ctx context.Context) (next time.Duration, err error) {
+// streamRetention returns how long the text of finished jobs stays, which is less if memory is short.
+func (n *Node) streamRetention() time.Duration {
+	level := uint64(finishedStreamLevel)
+	n.replica.machine.Read(func(v fsm.View) {
+		// Such a rule holds the state at the usual level, with old jobs that should go first.
+		if slices.ContainsFunc(v.Retention(), deletesWhenFull) {
+			level = health.QuotaAlarmPercent
+		}
+	})
 	retention := cmp.Or(n.config.StreamRetention, DefaultStreamRetention)
-	if n.replica.stateBytes() >= health.Share(n.config.Limits.StateBytes, finishedStreamLevel) {
-		retention = min(retention, minStreamRetention)
+	if n.replica.stateBytes() >= health.Share(n.config.Limits.StateBytes, level) {
+		return min(retention, minStreamRetention)
 	}
+	return retention
+}
+
+// expireStreams drops the text of jobs that finished long enough ago.
+func (n *Node) expireStreams(ctx context.Context) (next time.Duration, err error) {
+	retention := n.streamRetention()
 	nowMs, due := n.NowMs(), false
 	beforeMs := nowMs - min(nowMs, uint64(retention.Milliseconds()))
 	n.replica.machine.Read(func(v fsm.View) { due = v.HasExpiredStreams(beforeMs) })

@@ -39,25 +39,28 @@ func TestMemoryFinding_Advice(t *testing.T) {
 	}
 }
 
-func TestMemoryFinding_NoForecastUntilTheRuleHasFailedToMakeRoom(t *testing.T) {
+func TestMemoryFinding_WarnsOnlyOnceTheRuleHasFailedToMakeRoom(t *testing.T) {
 	makesRoom := registry.RetentionRule{CompletedMs: 86_400_000, WhenFullAfterMs: new(uint64(3_600_000))}
 	ofOneKind := makesRoom
 	ofOneKind.Kind = "email"
 	for name, test := range map[string]struct {
-		rule     registry.RetentionRule
-		percent  uint64
-		forecast bool
+		rule             registry.RetentionRule
+		percent, waitMs  uint64
+		severity, advice string
 	}{
-		"a rule by age":        {registry.RetentionRule{CompletedMs: 86_400_000}, 60, true},
-		"a rule by size":       {makesRoom, 70, false},
-		"beyond its threshold": {makesRoom, 75, true},
-		"only for one kind":    {ofOneKind, 60, true},
+		"a rule by age":        {registry.RetentionRule{CompletedMs: 86_400_000}, 60, 0, registry.SeverityWarning, "with a retention rule"},
+		"only for one kind":    {ofOneKind, 60, 0, registry.SeverityWarning, "with a retention rule"},
+		"a rule by size":       {makesRoom, 70, 0, registry.SeverityNotice, "only successful jobs"},
+		"beyond its threshold": {makesRoom, 75, 0, registry.SeverityWarning, "only successful jobs"},
+		"after an election":    {makesRoom, 75, 60_000, registry.SeverityNotice, "for another 1m0s"},
+		"at the alarm":         {makesRoom, 80, 60_000, registry.SeverityWarning, "for another 1m0s"},
 	} {
 		c := healthyChecker()
 		c.Retention([]registry.RetentionRule{test.rule})
-		status := registry.NodeStatus{StateBytes: test.percent << 20, StateQuota: 100 << 20, StateFullMs: uint64(c.Now.UnixMilli()) + 3_600_000}
-		c.memory(&registry.MemberStatus{ID: c.Status.Leader, NodeStatus: status})
-		if forecast := len(c.found) == 1; forecast != test.forecast {
+		c.memory(&registry.MemberStatus{ID: c.Status.Leader, NodeStatus: registry.NodeStatus{
+			StateBytes: test.percent << 20, StateQuota: 100 << 20, StateFullMs: uint64(c.Now.UnixMilli()) + 3_600_000, RetentionWaitMs: test.waitMs,
+		}})
+		if len(c.found) != 1 || c.found[0].Severity != test.severity || !strings.Contains(c.found[0].Advice, test.advice) {
 			t.Errorf("%s: the findings are %+v", name, c.found)
 		}
 	}
