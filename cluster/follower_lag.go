@@ -80,7 +80,7 @@ func (n *Node) measureLag(server raft.Server, peer *peerLag) {
 	}
 	peer.lag, peer.measured = lag, true
 	if limits := n.config.Limits; peer.growths >= limits.LagGrowths && lag > limits.LagEntries {
-		n.alarms.raise(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk and logs; if both are fine, restart it, and then the leader if that does not help",
+		n.alarms.raise(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk, its logs and its distance from the leader; if those are fine, restart it, and then the leader if that does not help",
 			"peer", server.ID, "lag_entries", lag, "grown_times", peer.growths)
 		peer.growths = 0
 	}

@@ -165,7 +165,7 @@ func (c *Checker) members() {
 				"stop no other node until it has caught up; if it does not, check its logs and those of "+c.Status.Leader)
 		} else if leader != nil && m.AppliedIndex+c.LagEntries < leader.AppliedIndex {
 			c.add(registry.SeverityWarning, "lag", m.ID, fmt.Sprintf("lagging %d log entries behind the leader", leader.AppliedIndex-m.AppliedIndex),
-				"check its disk and logs; if both are fine and the lag does not shrink, restart it")
+				"check its disk, its logs and its distance from the leader; if those are fine and the lag does not shrink, restart it")
 		}
 		if took := time.Duration(m.LogAppendUs) * time.Microsecond; took > slowAppend {
 			c.add(registry.SeverityWarning, "disk", m.ID, fmt.Sprintf("median latency of recent disk writes is %v", took.Round(time.Millisecond)),
