@@ -19,6 +19,9 @@ type logExpiry struct {
 	awaited atomic.Uint64
 }
 
+// maxExpiryRetry bounds the wait after a failed round, so that overdue files go soon after a repair.
+const maxExpiryRetry = 5 * time.Minute
+
 // run starts a round every quarter of the maximum age, and sooner if the files are older than that
 // schedule explains, as they are after a restart.
 func (e *logExpiry) run() {
@@ -28,7 +31,7 @@ func (e *logExpiry) run() {
 	}
 	overdue := func() bool { return e.config.Storage.oldestFileAge() >= 2*quarter }
 	tick := min(quarter/15, 10*time.Second)
-	last, backoff := time.Now(), tick
+	last, backoff, failed := time.Now(), tick, false
 	for retry.Sleep(e.living, tick) {
 		since := time.Since(last)
 		due := since >= quarter || since >= backoff && overdue()
@@ -40,11 +43,15 @@ func (e *logExpiry) run() {
 		if err != nil && e.living.Err() == nil {
 			e.logger.Warn("failed to remove expired log entries and snapshots; will retry", "error", err)
 		}
-		// Further rounds do not help if the disk is full, or if the leader's clock is far behind.
-		backoff = min(2*backoff, quarter)
-		if !overdue() {
+		switch {
+		case err != nil:
+			backoff = min(2*backoff, maxExpiryRetry)
+		case overdue() && !failed: // further rounds do not help if the leader's clock is far behind
+			backoff = min(2*backoff, quarter)
+		default: // after a failure, only the second round removes the fallback snapshot
 			backoff = tick
 		}
+		failed = err != nil
 	}
 }
 
@@ -61,7 +68,12 @@ func (e *logExpiry) round(deadline time.Time) error {
 	e.config.Storage.log.Rotate()
 	awaited := e.raft.LastIndex() + rules.MinTrailingLogs
 	previous := e.awaited.Swap(awaited)
-	if err := e.replica.awaitApplied(e.living, awaited); err != nil {
+	stalled := time.AfterFunc(time.Until(deadline), func() {
+		e.logger.Warn("expired log entries stay until the leader writes more: check that there is a leader, and upgrade one of 0.5.0 or older")
+	})
+	err := e.replica.awaitApplied(e.living, awaited)
+	stalled.Stop()
+	if err != nil {
 		return err
 	}
 	if err := e.snapshotBy(deadline); err != nil {

@@ -147,6 +147,25 @@ func TestLogExpiry_KeepsTheFallbackAndRemovesCorruptSnapshots(t *testing.T) {
 	})
 }
 
+func TestLogExpiry_CatchesUpAfterADiskIsRepaired(t *testing.T) {
+	slowtest.Mark(t)
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, expiring)
+		e, store := newErasure(c), c.leader().config.Storage.snapshots
+		before := store.Newest()
+		dir := filepath.Dir(store.Path(before))
+		if err := errors.Join(os.Rename(dir, dir+".broken"), os.WriteFile(dir, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * testLogMaxAge)
+		if err := errors.Join(os.Remove(dir), os.Rename(dir+".broken", dir)); err != nil {
+			t.Fatal(err)
+		}
+		c.eventually("a round succeeds", func() bool { return store.Newest() != before })
+		e.await("n1", time.Now().Add(testLogMaxAge/8), func() {})
+	})
+}
+
 func TestLogExpiry_OnlyReportsDirectoriesThatWereSetAside(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, expiring)
