@@ -42,13 +42,15 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 			fmt.Sprintf("the state quota of %d MiB needs %d MiB of memory, but the node has %d MiB", m.StateQuota>>20, Share(m.StateQuota, 2*QuotaCeilingPercent)>>20, m.MemoryBytes>>20),
 			fmt.Sprintf("set --state-quota to %dMiB, or add memory", m.MemoryBytes/4>>20))
 	}
-	retain := "delete finished processes with a retention rule (holdfast retention set --help), or " + moreMemory
-	if c.deletesWhenFull {
-		retain = "above 70%, retention deletes only successful jobs of the minimum age: if others fill the state, run or delete those, or " + moreMemory
-	}
 	var waiting string
 	if m.RetentionWaitMs > 0 {
 		waiting = fmt.Sprintf("; after the last leader change, retention rules delete nothing for another %v", (time.Duration(m.RetentionWaitMs) * time.Millisecond).Round(time.Second))
+	}
+	retain := "delete finished processes with a retention rule (holdfast retention set --help), or " + moreMemory
+	afterPrune := "then set a retention rule (holdfast retention set --help), or " + moreMemory + waiting
+	if c.deletesWhenFull {
+		retain = "above 70%, retention deletes only successful jobs of the minimum age: if others fill the state, run or delete those, or " + moreMemory + waiting
+		afterPrune = retain
 	}
 	switch percent := m.StateBytes / max(1, m.StateQuota/100); {
 	case m.StateQuota == 0:
@@ -61,19 +63,19 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 			if left < fullUrgent && !expected {
 				severity = registry.SeverityWarning
 			}
-			c.add(severity, "memory", m.ID, "at the last day's growth rate, the state will reach its memory quota on "+full.Format(time.DateTime+" UTC"), retain+waiting)
+			c.add(severity, "memory", m.ID, "at the last day's growth rate, the state will reach its memory quota on "+full.Format(time.DateTime+" UTC"), retain)
 		}
 	case percent >= 100 && m.ID == c.Status.Leader:
 		text := fmt.Sprintf("the state has reached its quota (%d%%): new jobs are rejected", percent)
 		if percent >= LowHeadroomPercent {
 			text += ", queued jobs start one at a time, and running jobs may be waiting to store their results"
 		}
-		advice := "free memory now: holdfast process prune --older-than 1h (use a shorter age if that finds nothing, and --roots to spare children that a parent has yet to read; cancel jobs if none has finished); then set a retention rule (holdfast retention set --help), or " + moreMemory + waiting
+		advice := "free memory now: holdfast process prune --older-than 1h (use a shorter age if that finds nothing, and --roots to spare children that a parent has yet to read; cancel jobs if none has finished); " + afterPrune
 		if c.Archive.BacklogBytes > m.StateBytes/2 {
 			advice = "most of it is waiting for the archive, and no prune frees that: see holdfast archive status, or " + moreMemory
 		}
 		c.add(registry.SeverityCritical, "memory", m.ID, text, advice)
 	default:
-		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state uses %d%% of its memory quota", percent), retain+waiting)
+		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state uses %d%% of its memory quota", percent), retain)
 	}
 }

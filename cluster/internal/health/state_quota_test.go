@@ -53,6 +53,7 @@ func TestMemoryFinding_WarnsOnlyOnceTheRuleHasFailedToMakeRoom(t *testing.T) {
 		"a rule by size":       {makesRoom, 70, 0, registry.SeverityNotice, "only successful jobs"},
 		"beyond its threshold": {makesRoom, 75, 0, registry.SeverityWarning, "only successful jobs"},
 		"after an election":    {makesRoom, 75, 60_000, registry.SeverityNotice, "for another 1m0s"},
+		"at the quota":         {makesRoom, 100, 0, registry.SeverityCritical, "only successful jobs"},
 		"at the alarm":         {makesRoom, 80, 60_000, registry.SeverityWarning, "for another 1m0s"},
 	} {
 		c := healthyChecker()
