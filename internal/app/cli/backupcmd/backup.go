@@ -98,7 +98,8 @@ to stdout and is complete only if the exit code is 0.
 
 With --keep, FILE is a directory. The backup gets a timestamped name in it, and the
 oldest backups beyond that number are then deleted. If the cluster has started empty in
-place of another, the last backup of that other cluster stays until you delete it.
+place of another, the last backup of that other cluster stays until you delete it,
+or until a recovered cluster saves its backups there.
 
 A backup contains lease tokens and payloads: restrict access to it. Of inputs and results
 over 1 MiB it has only references, so back up the value store too.`,

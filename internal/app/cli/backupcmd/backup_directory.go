@@ -73,9 +73,9 @@ func rotate(newest string, summary *fsm.Summary, keep int) (lost []string, err e
 	return lost, errors.Join(err, removePartials(filepath.Dir(newest)))
 }
 
-// lastOfLostClusters returns the last backup of each other cluster, unless that of the newest backup was
-// recovered. Nodes that have lost their disks form an empty cluster, whose scheduled backups must not
-// displace the only copy of the data.
+// lastOfLostClusters returns the last intact backup of each other cluster, unless that of the newest backup
+// was recovered. Nodes that have lost their disks form an empty cluster, whose scheduled backups must
+// not displace the only copy of the data.
 func lastOfLostClusters(files []string, newest *fsm.Summary) (lost []string) {
 	// Only a recovery records a takeover at index 1. Format 1 records none.
 	if len(newest.Takeovers) == 0 || newest.Takeovers[0].Index == 1 {
@@ -86,12 +86,17 @@ func lastOfLostClusters(files []string, newest *fsm.Summary) (lost []string) {
 	}
 	seen := map[string]bool{"": true, newest.ClusterID: true}
 	for _, file := range slices.Backward(files) {
-		if id := clusterOf(file); !seen[id] {
+		if id := clusterOf(file); !seen[id] && isIntact(file) {
 			seen[id] = true
 			lost = append(lost, file)
 		}
 	}
 	return lost
+}
+
+func isIntact(file string) bool {
+	_, err := summarize(file, math.MaxInt64)
+	return err == nil
 }
 
 // clusterOf returns the cluster ID in a backup, or "" if that is unreadable.

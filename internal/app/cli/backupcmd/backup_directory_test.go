@@ -62,7 +62,11 @@ func TestBackupDirectory_EmptyClusterDoesNotDisplaceALostOne(t *testing.T) {
 		t.Errorf("before the disaster, the choice is %q: %v", newest, err)
 	}
 
-	for hour := 3; hour <= 6; hour++ {
+	truncated, _ := save(t, dir, 3, old)
+	if err := os.Truncate(truncated, 2*positionBytes); err != nil {
+		t.Fatal(err)
+	}
+	for hour := 4; hour <= 6; hour++ {
 		if _, lost := save(t, dir, hour, empty); !slices.Equal(lost, []string{last}) {
 			t.Errorf("at hour %d, the retained backup is %q", hour, lost)
 		}
