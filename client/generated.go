@@ -787,7 +787,8 @@ func (c *Client) Diagnose(ctx context.Context, file string, cpuMs uint64) ([]byt
 }
 
 // RevokeToken revokes a token and the session tokens created with it. Once it returns, no write is
-// accepted with them. It is idempotent: revoking an unknown token is not an error.
+// accepted with them. It is idempotent: revoking an unknown token is not an error. For a person's
+// token, it acts like [registry.People.RevokePerson].
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.call(ctx, "RevokeToken", wire.RevokeTokenRequest(id), new(pb.RevokeTokenResponse))
 }
@@ -795,4 +796,23 @@ func (c *Client) RevokeToken(ctx context.Context, id string) error {
 // ListTokens returns the valid tokens, ordered by ID.
 func (c *Client) ListTokens(ctx context.Context) ([]registry.Token, error) {
 	return ask(ctx, c, "ListTokens", new(pb.ListTokensRequest), new(pb.ListTokensResponse), wire.ListTokensResult)
+}
+
+// RevokePerson rejects the ID tokens that have been issued to a person so far, and deletes the
+// person's stored tokens. With block, it also rejects future ID tokens. It never lifts a block.
+//
+// Errors: InvalidArgument, Overloaded (too many revocations), Unsupported, OutcomeUnknown.
+func (c *Client) RevokePerson(ctx context.Context, person string, block bool) error {
+	return c.call(ctx, "RevokePerson", wire.RevokePersonRequest(person, block), new(pb.RevokePersonResponse))
+}
+
+// UnblockPerson accepts the ID tokens that are issued to a blocked person from now on. It does
+// nothing if the person is not blocked.
+func (c *Client) UnblockPerson(ctx context.Context, person string) error {
+	return c.call(ctx, "UnblockPerson", wire.UnblockPersonRequest(person), new(pb.UnblockPersonResponse))
+}
+
+// ListRevocations returns the revoked and blocked people, ordered by name.
+func (c *Client) ListRevocations(ctx context.Context) ([]registry.Revocation, error) {
+	return ask(ctx, c, "ListRevocations", new(pb.ListRevocationsRequest), new(pb.ListRevocationsResponse), wire.ListRevocationsResult)
 }

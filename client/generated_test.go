@@ -393,4 +393,14 @@ var plainMethods = []methodCase{
 		wire.RevokeTokenRequest(wiretest.Full[string](1)), new(pb.RevokeTokenResponse), nil},
 	{"ListTokens", func(ctx context.Context, c *Client) (any, error) { return c.ListTokens(ctx) },
 		new(pb.ListTokensRequest), wire.ListTokensResponse(wiretest.Full[[]registry.Token](9)), wiretest.Full[[]registry.Token](9)},
+	{"RevokePerson", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.RevokePerson(ctx, wiretest.Full[string](1), wiretest.Full[bool](2))
+	},
+		wire.RevokePersonRequest(wiretest.Full[string](1), wiretest.Full[bool](2)), new(pb.RevokePersonResponse), nil},
+	{"UnblockPerson", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.UnblockPerson(ctx, wiretest.Full[string](1))
+	},
+		wire.UnblockPersonRequest(wiretest.Full[string](1)), new(pb.UnblockPersonResponse), nil},
+	{"ListRevocations", func(ctx context.Context, c *Client) (any, error) { return c.ListRevocations(ctx) },
+		new(pb.ListRevocationsRequest), wire.ListRevocationsResponse(wiretest.Full[[]registry.Revocation](9)), wiretest.Full[[]registry.Revocation](9)},
 }

@@ -41,3 +41,6 @@ func (n *Node) checkToken(ctx context.Context, v fsm.View) error {
 	}
 	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired or was revoked")
 }
+
+// AnswerAs returns [Config.AnswerAs].
+func (l nodeLog) AnswerAs() []string { return l.config.AnswerAs }

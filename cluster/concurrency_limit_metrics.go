@@ -59,7 +59,7 @@ func collectLimits(out chan<- prometheus.Metric, records []registry.LimitRecord)
 			gauge(limitPausedUntilDesc, (pause.UntilMs+999)/1000)
 		case pause.UntilMs == 0 && pauses < maxKeysMeasured:
 			pauses++
-			gauge(limitPausedDesc, pause.AtMs/1000, strconv.FormatBool(r.Each), strings.ToValidUTF8(pause.By.Name, "?"), rules.CutText(pause.Reason, maxReasonBytes))
+			gauge(limitPausedDesc, pause.AtMs/1000, strconv.FormatBool(r.Each), authorLabel(pause.By), rules.CutText(pause.Reason, maxReasonBytes))
 		}
 		if r.Each || i >= maxKeysMeasured {
 			continue
@@ -104,4 +104,12 @@ func (r *replica) collectShares(out chan<- prometheus.Metric, limits []registry.
 		measure("unfinished", key.Unfinished, key.Limit.Unfinished)
 		measure("bytes", key.Bytes, key.Limit.Bytes)
 	}
+}
+
+// authorLabel keeps the names of people out of metrics, which many can read and few ever erase.
+func authorLabel(by registry.Author) string {
+	if strings.HasPrefix(by.Name, rules.PersonPrefix) {
+		return "oidc"
+	}
+	return strings.ToValidUTF8(by.Name, "?")
 }

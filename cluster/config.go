@@ -147,6 +147,9 @@ type Config struct {
 	// TimeSkipping makes the node's wall clock follow [fsm.SkipTime]. It is for a test's cluster of one
 	// node that is never restarted.
 	TimeSkipping bool
+	// AnswerAs has the full names under which every caller answers questions, the author's first. It is for
+	// a development cluster without TLS.
+	AnswerAs []string
 	// zones is the database in use, which Open selects.
 	zones *cron.Zones
 	unset unsetCompaction

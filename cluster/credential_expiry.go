@@ -26,8 +26,8 @@ func (n *Node) credentials() *registry.Credentials {
 	n.replica.machine.Read(func(v fsm.View) {
 		v.EachToken(func(t *registry.Token) {
 			// Session tokens and tokens created with another token are renewed by applications, not
-			// operators.
-			if t.Role == registry.RoleSession || t.MadeWith != "" || t.EndsAtMs < last[t.Name].EndsMs {
+			// operators. People renew theirs by signing in.
+			if t.Role == registry.RoleSession || t.MadeWith != "" || t.Person || t.EndsAtMs < last[t.Name].EndsMs {
 				return
 			}
 			c := registry.Credential{Kind: registry.CredentialToken, Name: t.Name, Role: t.Role.String(), SinceMs: t.MadeAtMs, EndsMs: t.EndsAtMs}

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"io"
@@ -62,7 +63,7 @@ const secretPrefix = "holdfast_"
 
 // CreateToken implements registry.Tokens.
 func (r *Registry) CreateToken(ctx context.Context, request registry.TokenRequest) (string, registry.Token, error) {
-	if err := rules.ValidateTokenRequest(request); err != nil {
+	if err := cmp.Or(rejectPerson(ctx, "create a token", "use a certificate or an ordinary token"), rules.ValidateTokenRequest(request)); err != nil {
 		return "", registry.Token{}, err
 	}
 	t := registry.Token{Name: request.Name, Role: request.Role, Kinds: request.Kinds, KindPrefixes: request.KindPrefixes, Scope: request.Scope, Outbox: request.Outbox}

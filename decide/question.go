@@ -54,7 +54,7 @@ func (r *Registry) decideQuestion(ctx context.Context, records Records, body *fs
 	}
 	event := &registry.ProcessEvent{ProcessID: body.ProcessID, EventType: body.EventType, ReplayKey: body.Replay.Key, Payload: body.Payload}
 	prompt := journal.PromptOf(event)
-	if err := checkEnforceable(ctx, machine, &prompt); err != nil {
+	if err := r.checkEnforceable(ctx, machine, &prompt); err != nil {
 		return err
 	}
 	if prompt.Validated {
@@ -71,6 +71,9 @@ func (r *Registry) decideQuestion(ctx context.Context, records Records, body *fs
 	machine.Read(func(v fsm.View) {
 		if v.Position().Format >= rules.VersionFormat {
 			body.By = new(authorOf(ctx))
+		}
+		if names := r.answerAs(); len(names) > 0 {
+			body.By, body.AnswerAs = &registry.Author{Name: names[0], Unverified: true}, names
 		}
 		// The state machine rejects another caller, who must not learn of the schema.
 		if v.MayUse(registry.OptionsFrom(ctx).Caller, body.ProcessID) {
@@ -114,18 +117,19 @@ func (r *Registry) proposeAfterPending(ctx context.Context, decide Decision) (fs
 }
 
 // checkEnforceable rejects a question whose approvers the cluster could not enforce.
-func checkEnforceable(ctx context.Context, machine *fsm.Machine, prompt *journal.Prompt) error {
+func (r *Registry) checkEnforceable(ctx context.Context, machine *fsm.Machine, prompt *journal.Prompt) error {
 	if prompt.Approvers == nil {
 		return nil
 	}
 	fields := registry.Fields{Field: journal.FieldApprovers}
-	switch invalid := prompt.Check(); {
+	switch invalid, unsupported := prompt.Check(), prompt.CheckFormat(decidedFormat(machine)); {
 	case invalid != nil:
 		return registry.Errorf(registry.CodeInvalidArgument, fields, "the question is invalid: %v", invalid)
-	case decidedFormat(machine) < rules.ApproversFormat:
-		return registry.Errorf(registry.CodeUnsupported, fields, "%v", journal.ErrApproversUnsupported)
-	case registry.OptionsFrom(ctx).Caller == nil:
-		return registry.Errorf(registry.CodeInvalidArgument, fields, "a cluster without TLS verifies no name, so no approver could answer: enable TLS, or ask without approvers")
+	case unsupported != nil:
+		return registry.Errorf(registry.CodeUnsupported, fields, "%v", unsupported)
+	case registry.OptionsFrom(ctx).Caller == nil && len(r.answerAs()) == 0:
+		return registry.Errorf(registry.CodeInvalidArgument, fields,
+			"a cluster without TLS verifies no name, so no approver could answer: enable TLS, or for development and tests use `holdfast dev --answer-as`")
 	}
 	return nil
 }

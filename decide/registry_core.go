@@ -55,6 +55,8 @@ type Registry struct {
 	// clock is nil if the log does not run schedules.
 	clock Clock
 	zones *timeZones
+	// answerAs returns nil, except in a cluster for development or tests.
+	answerAs func() []string
 	// work and template are shared by the operations of a batch, and nil outside of one.
 	work     *rules.Work
 	template *template
@@ -77,7 +79,7 @@ func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Regi
 	clock, _ := log.(Clock)
 	return &Registry{
 		log: log, clock: clock, zones: zonesOf(log), tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard),
-		repairs: make(chan struct{}, maxRepairs), repairing: newRepairLock(),
+		repairs: make(chan struct{}, maxRepairs), repairing: newRepairLock(), answerAs: answerAsOf(log),
 	}
 }
 

@@ -17,6 +17,9 @@ import (
 
 // DeclareSchedule implements registry.Schedules. A repeat writes nothing.
 func (r *Registry) DeclareSchedule(ctx context.Context, d registry.ScheduleDeclaration) (record registry.ScheduleRecord, err error) {
+	if err := rejectPerson(ctx, "declare a schedule", "it would stop with that token, so give the worker a certificate or an ordinary token"); err != nil {
+		return record, err
+	}
 	if err := rules.ValidateDeclaration(d); err != nil {
 		return record, err
 	}

@@ -45,6 +45,9 @@ const streamTokenPrefix = "hfs_"
 
 // CreateStreamToken implements registry.Streams.
 func (r *Registry) CreateStreamToken(ctx context.Context, processID, stream string, ttlMs uint64) (registry.StreamToken, error) {
+	if err := rejectPerson(ctx, "create a stream token", "read the stream directly, or let your server create the token"); err != nil {
+		return registry.StreamToken{}, err
+	}
 	if ttlMs = cmp.Or(ttlMs, registry.DefaultStreamTokenTTLMs); ttlMs > registry.MaxStreamTokenTTLMs {
 		return registry.StreamToken{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "ttl_ms"},
 			"ttl_ms is %d, and the limit is %d: let the page renew its token", ttlMs, registry.MaxStreamTokenTTLMs)

@@ -16,6 +16,9 @@ type token struct {
 	registry.Token `codec:"1"`
 	// Hash is the SHA-256 of the secret.
 	Hash [32]byte `codec:"2"`
+	// Groups has the full names of a person's groups, and IssuedAtMs is from the person's ID token.
+	Groups     []string `codec:"3,omitempty,format=6"`
+	IssuedAtMs uint64   `codec:"4,omitempty,format=6"`
 }
 
 // tokens is the token table, indexed by expiry. Like sessions, tokens change without a new
@@ -23,6 +26,8 @@ type token struct {
 type tokens struct {
 	rows orderedMap[string, *token]
 	ends tree[moment]
+	// ofPeople counts the tokens of people, and groupBytes is about the memory of their groups.
+	ofPeople, groupBytes int
 }
 
 func newTokens() tokens { return tokens{rows: newOrderedMap[string, *token](), ends: newTimeline()} }
@@ -30,11 +35,22 @@ func newTokens() tokens { return tokens{rows: newOrderedMap[string, *token](), e
 func (t *tokens) put(row *token) {
 	t.rows.Set(row.ID, row)
 	t.ends.Set(moment{row.EndsAtMs, row.ID})
+	t.count(row, 1)
+}
+
+func (t *tokens) count(row *token, sign int) {
+	if row.Person {
+		t.ofPeople += sign
+	}
+	for _, group := range row.Groups {
+		t.groupBytes += sign * (len(group) + groupBytes)
+	}
 }
 
 func (t *tokens) remove(id string) {
 	if old, ok := t.rows.Delete(id); ok {
 		t.ends.Delete(moment{old.EndsAtMs, id})
+		t.count(old, -1)
 	}
 }
 
@@ -116,7 +132,10 @@ func (t *tokens) madeWith(id string) (ids []string) {
 	return ids
 }
 
-func (c *RevokeToken) apply(s *state, _ Command) Result {
+func (c *RevokeToken) apply(s *state, command Command) Result {
+	if row, ok := s.tokens.rows.Get(c.ID); ok && row.Person { // or the next call would store it again
+		return (&RevokePerson{Person: row.Name}).apply(s, command)
+	}
 	for _, id := range append(s.tokens.madeWith(c.ID), c.ID) {
 		s.tokens.remove(id)
 	}

@@ -105,8 +105,11 @@ const (
 	KindCloseSession Kind = 97
 	KindSettleWrite  Kind = 98
 
-	KindCreateToken Kind = 112
-	KindRevokeToken Kind = 113
+	KindCreateToken   Kind = 112
+	KindRevokeToken   Kind = 113
+	KindSignIn        Kind = 114
+	KindRevokePerson  Kind = 115
+	KindUnblockPerson Kind = 116
 
 	KindWriteStreams      Kind = 128
 	KindExpireStreams     Kind = 129
@@ -196,8 +199,11 @@ var kinds = map[Kind]struct {
 	KindCloseSession: {body: empty[CloseSession]},
 	KindSettleWrite:  {body: empty[SettleWrite]},
 
-	KindCreateToken: {body: empty[CreateToken]},
-	KindRevokeToken: {body: empty[RevokeToken]},
+	KindCreateToken:   {body: empty[CreateToken]},
+	KindRevokeToken:   {body: empty[RevokeToken]},
+	KindSignIn:        {body: empty[SignIn], format: 6},
+	KindRevokePerson:  {body: empty[RevokePerson], format: 6},
+	KindUnblockPerson: {body: empty[UnblockPerson], format: 6},
 
 	KindWriteStreams:      {body: empty[WriteStreams], format: 3},
 	KindExpireStreams:     {body: empty[ExpireStreams], format: 3},

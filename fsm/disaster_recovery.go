@@ -41,8 +41,10 @@ func (m *Machine) Begin(b Beginning) {
 	s.sessions = newSessions()
 	s.archive.Holder, s.archive.LeaseEndMs = "", 0
 	s.outboxes.dropLeases()
-	if b.FromBackup {
-		s.tokens = newTokens()
+	for _, t := range s.tokens.rows.Values() {
+		if b.FromBackup || t.Person {
+			s.tokens.remove(t.ID)
+		}
 	}
 	for _, lease := range s.lines.prunedLeases.Items() {
 		s.dropLease(lease)
@@ -87,6 +89,14 @@ func (s *state) holdAll() {
 func (v View) Holds() bool {
 	row := v.state.lines.row(registry.LimitTarget{Key: rules.HoldKey})
 	return row.Paused != nil && row.PauseEndMs == 0
+}
+
+// recoveredAtMs returns when a recovered cluster elected its first leader, or 0 in another cluster.
+func (s *state) recoveredAtMs() uint64 {
+	if len(s.takeovers) < 2 || s.takeovers[0].Index != 1 {
+		return 0
+	}
+	return s.takeovers[1].ClockMs
 }
 
 // restoredFromMs returns the time of the state with which a recovered cluster began, or 0 if that state had

@@ -5,12 +5,14 @@ import "github.com/holdfast-registry/holdfast/internal/core/rules"
 // Approximate memory overhead of each row, including indexes but not strings. The totals are
 // estimates for the leader's state quota. Apply never reads them, so they may change at any time.
 const (
-	processBytes = 576
-	eventBytes   = 64 // plus 128 in event.size
-	keyBytes     = 48
-	grantBytes   = 192
-	sessionBytes = 384
-	tokenBytes   = 1024
+	processBytes    = 576
+	eventBytes      = 64 // plus 128 in event.size
+	keyBytes        = 48
+	grantBytes      = 192
+	sessionBytes    = 384
+	tokenBytes      = 1024
+	groupBytes      = 24
+	revocationBytes = 256
 	// scheduleBytes includes the row's strings.
 	scheduleBytes = 1536
 	// limitBytes applies to a limit, a key in use, a rate window, a turn or a pruned lease.
@@ -137,7 +139,7 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.signalIDs.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.outboxes.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes+s.budgets.rows.Len()*budgetBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.signalIDs.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.outboxes.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes+s.tokens.groupBytes+s.revocations.Len()*revocationBytes+s.budgets.rows.Len()*budgetBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a

@@ -53,6 +53,8 @@ type AppendEvent struct {
 	Moved bool `codec:"16,omitempty,format=4"`
 	// By is the caller, if the event answers a question.
 	By *registry.Author `codec:"17,omitempty,format=4"`
+	// AnswerAs has the names that a cluster for development gives to an answer without a caller.
+	AnswerAs []string `codec:"18,omitempty,format=6"`
 }
 
 // CompleteProcess is the command for spec 5.17. It appends the terminal event for an output.

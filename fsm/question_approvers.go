@@ -37,8 +37,8 @@ func (s *state) checkClosing(c Command, body *AppendEvent, number uint64, approv
 		return deniedByApprovers(body.ProcessID, "another spelling of its number could replace their answer")
 	case body.By == nil && c.Fence == nil:
 		return deniedByApprovers(body.ProcessID, "only the holder of its lease may close that without an answer")
-	case body.By != nil && !s.isApprover(c.Caller, approvers):
-		return deniedByApprovers(body.ProcessID, c.Caller.name()+" is not one of them: answer as "+strings.Join(approvers, " or "))
+	case body.By != nil && !slices.ContainsFunc(s.namesOf(c.Caller, body), func(name string) bool { return slices.Contains(approvers, name) }):
+		return deniedByApprovers(body.ProcessID, body.By.Name+" is not one of them: answer as "+strings.Join(approvers, " or "))
 	}
 	return nil
 }
@@ -47,14 +47,19 @@ func deniedByApprovers(id, why string) *registry.Error {
 	return registry.Errorf(registry.CodePermissionDenied, registry.Fields{ProcessID: id, Field: "approvers"}, "job `%s` has a question with approvers, and %s", id, why)
 }
 
-func (s *state) isApprover(caller *Caller, approvers []string) bool {
+// namesOf returns the full names under which a caller answers.
+func (s *state) namesOf(caller *Caller, answer *AppendEvent) []string {
 	if caller == nil {
-		return false
+		return answer.AnswerAs
 	}
-	// With a slash, token/web could spell the name of a session of token/web/admin.
 	t := s.liveToken(caller.TokenID, s.ClockMs)
-	ambiguous := t != nil && t.Role == registry.RoleSession && strings.Contains(t.Name, "/")
-	return !ambiguous && slices.Contains(approvers, caller.Name)
+	switch {
+	case t == nil:
+		return []string{caller.Name}
+	case t.Role == registry.RoleSession && strings.Contains(t.Name, "/"):
+		return nil // with a slash, token/web could spell the name of a session of token/web/admin
+	}
+	return append([]string{caller.Name}, t.Groups...)
 }
 
 // approversOf returns the approvers of the round with a number, open or not, or nil.

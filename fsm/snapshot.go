@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // The bytes of a snapshot, all numbers big-endian:
@@ -31,7 +33,7 @@ import (
 //	      and name, then the large values by ID, then the archive and its backlog by
 //	      position, then the reliances by holder, then the budgets by ID, the permits by
 //	      process, path and ticket, the queues to review, the outboxes by name and the IDs of
-//	      signals by process, last the end frame
+//	      signals by process, then the revocations by person, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -77,6 +79,7 @@ const (
 	frameOpenedQueue byte = 31
 	frameOutbox      byte = 32
 	frameSignalID    byte = 33
+	frameRevocation  byte = 34
 	frameEnd         byte = 255
 )
 
@@ -303,4 +306,5 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	s.opened.Scan(func(row opening) bool { return f.write(frameOpenedQueue, &row) })
 	s.outboxes.Scan(func(_ string, row *outbox) bool { return f.write(frameOutbox, row) })
 	s.signalIDs.Scan(func(row *mergeRow) bool { return f.write(frameSignalID, row) })
+	s.revocations.Scan(func(_ string, row registry.Revocation) bool { return f.write(frameRevocation, &row) })
 }

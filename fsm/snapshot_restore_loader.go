@@ -86,6 +86,7 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameBudget:      (*stateLoader).loadBudget,
 	framePermit:      (*stateLoader).loadPermit,
 	frameOpenedQueue: (*stateLoader).loadOpenedQueue,
+	frameRevocation:  (*stateLoader).loadRevocation,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -334,6 +335,18 @@ func (l *stateLoader) loadToken(payload []byte) error {
 		return fmt.Errorf("token %q comes twice, out of order or with another id", row.ID)
 	}
 	l.state.tokens.put(row)
+	return nil
+}
+
+func (l *stateLoader) loadRevocation(payload []byte) error {
+	var row registry.Revocation
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	if last, _, ok := l.state.revocations.Max(); ok && row.Person <= last {
+		return fmt.Errorf("the revocation of %q comes twice or out of order", row.Person)
+	}
+	l.state.revocations.Set(row.Person, row)
 	return nil
 }
 

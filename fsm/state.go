@@ -48,6 +48,8 @@ type state struct {
 	grants    grantTable
 	sessions  sessions
 	tokens    tokens
+	// revocations has a row for each person whose ID tokens are rejected.
+	revocations orderedMap[string, registry.Revocation]
 	// retention has the rules by kind. The list is replaced, and never changed.
 	retention []registry.RetentionRule
 	schedules schedules
@@ -113,6 +115,7 @@ func newState() *state {
 		shared:      make(map[[sha256.Size]byte]*registry.ProcessRegistration),
 		sessions:    newSessions(),
 		tokens:      newTokens(),
+		revocations: newOrderedMap[string, registry.Revocation](),
 		schedules:   newSchedules(),
 		lines:       newLines(undo),
 		running:     newStringSet(),
@@ -176,6 +179,7 @@ type frozen struct {
 	opened    tree[opening]
 	outboxes  orderedMap[string, *outbox]
 	limitTables
+	revocations orderedMap[string, registry.Revocation]
 }
 
 func (s *state) freeze() *frozen {
@@ -186,7 +190,7 @@ func (s *state) freeze() *frozen {
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows), reliances: copyTree(s.reliances.byHolder),
 		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows), archive: s.archive.archiveRow, backlog: copyMap(s.archive.backlog),
 		budgets: copyMap(s.budgets.rows), permits: copyTree(s.lines.permits.rows), opened: copyTree(s.lines.permits.opened),
-		outboxes: copyMap(s.outboxes.rows), signalIDs: copyTree(s.signalIDs.rows),
+		outboxes: copyMap(s.outboxes.rows), signalIDs: copyTree(s.signalIDs.rows), revocations: copyMap(s.revocations),
 	}
 }
 

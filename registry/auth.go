@@ -58,7 +58,8 @@ type Tokens interface {
 	// storage format is too old), OutcomeUnknown.
 	CreateToken(ctx context.Context, request TokenRequest) (secret string, token Token, err error)
 	// RevokeToken revokes a token and the session tokens created with it. Once it returns, no write is
-	// accepted with them. It is idempotent: revoking an unknown token is not an error.
+	// accepted with them. It is idempotent: revoking an unknown token is not an error. For a person's
+	// token, it acts like [People.RevokePerson].
 	RevokeToken(ctx context.Context, id string) error
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(ctx context.Context) ([]Token, error)
@@ -111,6 +112,9 @@ type Token struct {
 	// KindPrefixes adds to Kinds: see [TokenRequest].
 	KindPrefixes []string `codec:"10,omitempty,format=4" json:"kind_prefixes,omitempty"`
 	Outbox       string   `codec:"11,omitempty,format=4" json:"outbox,omitempty"`
+	// Person means that the leader has stored the token for an ID token. Name is then the person's
+	// full name, and MadeBy the issuer's URL. See [People].
+	Person bool `codec:"12,omitempty,format=6" json:"person,omitempty"`
 }
 
 // Restricted reports whether the caller is restricted to some kinds of processes. A nil caller is not.

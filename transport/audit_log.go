@@ -15,7 +15,7 @@ import (
 )
 
 // auditLog records who changed what, without payloads or secrets. By default it logs only writes by
-// operators, raises of budgets, releases of held jobs and writes that were denied. Workers write
+// operators and people, raises of budgets, releases of held jobs and writes that were denied. Workers write
 // thousands of times a second, and the registry already records what they did.
 type auditLog struct {
 	logger *slog.Logger
@@ -48,8 +48,8 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	level := slog.LevelDebug
 	// Registering an archive changes what the whole cluster retains, whoever does it.
 	administrative := caller.Role == registry.RoleOperator || fullMethod == pb.Registry_RegisterArchive_FullMethodName
-	required := l.requires(request) && mayBeApplied(err)
-	if l.all || required || l.count(write, administrative || registry.CodeOf(err) == registry.CodePermissionDenied) {
+	required := (rules.IsPerson(caller) || l.requires(request)) && mayBeApplied(err)
+	if l.all || required || l.count(write, administrative || rules.IsPerson(caller) || registry.CodeOf(err) == registry.CodePermissionDenied) {
 		level = slog.LevelInfo
 	}
 	if !l.logger.Enabled(context.Background(), level) {
@@ -68,6 +68,9 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	if m, ok := request.(interface{ GetTarget() *pb.LimitTarget }); ok {
 		fields = append(fields, "key", m.GetTarget().GetKey(), "each", m.GetTarget().GetEach())
 	}
+	if m, ok := request.(interface{ GetPerson() string }); ok {
+		fields = append(fields, "person", m.GetPerson())
+	}
 	if m, ok := request.(interface{ GetReason() string }); ok {
 		fields = append(fields, "reason", m.GetReason())
 	}
@@ -80,6 +83,8 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 		fields = append(fields, "bulk", m.GetId(), "state", registry.BulkState(m.GetState()))
 	case *pb.RemoveBulkRequest:
 		fields = append(fields, "bulk", m.GetId())
+	case *pb.RevokePersonRequest:
+		fields = append(fields, "block", m.GetBlock())
 	case *pb.SetLimitRequest:
 		fields = append(fields, "limit", m.GetLimit().String())
 	case *pb.UpdateProcessRequest:

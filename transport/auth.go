@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +35,13 @@ type Callers interface {
 // while there is no leader. The token may have been revoked since the last leader contact.
 type lastCallers interface {
 	LastTokenOf(secret string) *registry.Token
+}
+
+// personCallers is implemented by [Callers] that accept the ID tokens of people.
+type personCallers interface {
+	// TokenOfPerson has the leader store or renew the token for an ID token. stored is the present one,
+	// or nil. The result is nil if the secret is no ID token.
+	TokenOfPerson(ctx context.Context, secret string, stored *registry.Token) (*registry.Token, error)
 }
 
 // Metadata that carries credentials. A client sends a token. A forwarding node passes on the token,
@@ -88,28 +96,7 @@ func isFromNode(method string) bool {
 // identify authenticates the caller. Errors: Unauthenticated, or NoLeader, which is retryable.
 func (g *authGate) identify(ctx context.Context, aboutNode bool) (*registry.Caller, error) {
 	if secret := tokenIn(ctx); secret != "" {
-		tokenOf := g.callers.TokenOf
-		if last, ok := g.callers.(lastCallers); ok && aboutNode {
-			tokenOf = last.LastTokenOf
-		}
-		token := tokenOf(secret)
-		if token == nil {
-			// The token may be newer than this node's state.
-			if err := g.callers.CatchUp(ctx); err != nil {
-				return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "cannot verify the token right now: %v", err)
-			}
-			token = tokenOf(secret)
-		}
-		if token == nil {
-			return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired, was revoked, or belongs to another cluster")
-		}
-		caller := rules.CallerWith(token)
-		caller.Name = "token/" + token.Name
-		if token.Role == registry.RoleSession {
-			// The creator chooses the name, so qualify it to prevent impersonation.
-			caller.Name = "session/" + token.MadeBy + "/" + token.Name
-		}
-		return caller, nil
+		return g.identifyToken(ctx, secret, aboutNode)
 	}
 	name, role := certificateIn(ctx, g.fromNodes)
 	caller := &registry.Caller{Name: "certificate/" + name}
@@ -119,6 +106,41 @@ func (g *authGate) identify(ctx context.Context, aboutNode bool) (*registry.Call
 	if conn := connOfCall(ctx); conn.shouldReconnect(g.certificates) && !conn.shown.Load().counts(g.certificates) {
 		conn.leave()
 		return nil, errReconnect()
+	}
+	return caller, nil
+}
+
+func (g *authGate) identifyToken(ctx context.Context, secret string, aboutNode bool) (*registry.Caller, error) {
+	tokenOf := g.callers.TokenOf
+	if last, ok := g.callers.(lastCallers); ok && aboutNode {
+		tokenOf = last.LastTokenOf
+	}
+	token := tokenOf(secret)
+	if token == nil {
+		// The token may be newer than this node's state.
+		if err := g.callers.CatchUp(ctx); err != nil {
+			return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "cannot verify the token right now: %v", err)
+		}
+		token = tokenOf(secret)
+	}
+	if people, ok := g.callers.(personCallers); ok && (token == nil || token.Person) {
+		var err error
+		if token, err = people.TokenOfPerson(ctx, secret, token); err != nil {
+			return nil, err
+		}
+	}
+	if token == nil {
+		return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired, was revoked, or belongs to another cluster")
+	}
+	caller := rules.CallerWith(token)
+	switch {
+	case token.Person:
+		caller.Name = token.Name
+	case token.Role == registry.RoleSession:
+		// The creator chooses the name, so qualify it to prevent impersonation.
+		caller.Name = "session/" + token.MadeBy + "/" + token.Name
+	default:
+		caller.Name = "token/" + token.Name
 	}
 	return caller, nil
 }
@@ -306,13 +328,25 @@ func (g *authGate) stream(service any, stream grpc.ServerStream, info *grpc.Stre
 				cancel(errReconnect())
 				return
 			}
-			if _, err := g.check(ctx, info.FullMethod); registry.CodeOf(err) == registry.CodeUnauthenticated {
+			if err := g.recheckStream(ctx, info.FullMethod, caller); err != nil {
 				cancel(err)
 				return
 			}
 		}
 	}()
 	return handle(service, endingStream{stream, ctx})
+}
+
+// recheckStream returns why a caller's stream must end. The stream survives the loss of the leader.
+func (g *authGate) recheckStream(ctx context.Context, method string, caller *registry.Caller) error {
+	present, err := g.check(ctx, method)
+	switch code := registry.CodeOf(err); {
+	case code == registry.CodeUnauthenticated, code == registry.CodePermissionDenied:
+		return err
+	case err == nil && !reflect.DeepEqual(present, caller): // the leader's rules have renewed a person's token
+		return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the role or the kinds of %s have changed: call again", caller.Name)
+	}
+	return nil
 }
 
 func callerOf(ctx context.Context) *registry.Caller {

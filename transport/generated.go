@@ -1066,3 +1066,36 @@ func (s *adminService) ListTokens(ctx context.Context, in *pb.ListTokensRequest)
 	answer, err := s.backend.ListTokens(ctx)
 	return wire.ListTokensResponse(answer), err
 }
+
+func (s *adminService) RevokePerson(ctx context.Context, in *pb.RevokePersonRequest) (*pb.RevokePersonResponse, error) {
+	backend, err := offered[registry.People](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	person, block, err := wire.RevokePersonArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.RevokePersonResponse), backend.RevokePerson(ctx, person, block)
+}
+
+func (s *adminService) UnblockPerson(ctx context.Context, in *pb.UnblockPersonRequest) (*pb.UnblockPersonResponse, error) {
+	backend, err := offered[registry.People](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	person, err := wire.UnblockPersonArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.UnblockPersonResponse), backend.UnblockPerson(ctx, person)
+}
+
+func (s *adminService) ListRevocations(ctx context.Context, in *pb.ListRevocationsRequest) (*pb.ListRevocationsResponse, error) {
+	backend, err := offered[registry.People](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListRevocations(ctx)
+	return wire.ListRevocationsResponse(answer), err
+}

@@ -415,6 +415,18 @@ func (f *fakeBackend) ListTokens(ctx context.Context) ([]registry.Token, error) 
 	return reply[[]registry.Token](f, ctx, "ListTokens")
 }
 
+func (f *fakeBackend) RevokePerson(ctx context.Context, person string, block bool) error {
+	return done(f, ctx, "RevokePerson", person, block)
+}
+
+func (f *fakeBackend) UnblockPerson(ctx context.Context, person string) error {
+	return done(f, ctx, "UnblockPerson", person)
+}
+
+func (f *fakeBackend) ListRevocations(ctx context.Context) ([]registry.Revocation, error) {
+	return reply[[]registry.Revocation](f, ctx, "ListRevocations")
+}
+
 var plainCalls = []callRow{
 	{"OpenSession", nil, answerOf[string](), func(args []any) proto.Message { return new(pb.OpenSessionRequest) }, result(wire.OpenSessionResult)},
 	{"CloseSession", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.CloseSessionRequest(args[0].(string)) }, nil},
@@ -615,4 +627,7 @@ var plainCalls = []callRow{
 	{"Diagnose", []any{wiretest.Full[string](1), wiretest.Full[uint64](2)}, answerOf[[]byte](), func(args []any) proto.Message { return wire.DiagnoseRequest(args[0].(string), args[1].(uint64)) }, result(wire.DiagnoseResult)},
 	{"RevokeToken", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.RevokeTokenRequest(args[0].(string)) }, nil},
 	{"ListTokens", nil, answerOf[[]registry.Token](), func(args []any) proto.Message { return new(pb.ListTokensRequest) }, result(wire.ListTokensResult)},
+	{"RevokePerson", []any{wiretest.Full[string](1), wiretest.Full[bool](2)}, nil, func(args []any) proto.Message { return wire.RevokePersonRequest(args[0].(string), args[1].(bool)) }, nil},
+	{"UnblockPerson", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.UnblockPersonRequest(args[0].(string)) }, nil},
+	{"ListRevocations", nil, answerOf[[]registry.Revocation](), func(args []any) proto.Message { return new(pb.ListRevocationsRequest) }, result(wire.ListRevocationsResult)},
 }

@@ -160,6 +160,12 @@ func (p *Peers) ReadIndex(ctx context.Context, id string) (uint64, error) {
 	return answer.GetIndex(), err
 }
 
+// SignIn asks the leader to verify an ID token, and to store a token for it.
+func (p *Peers) SignIn(ctx context.Context, id, idToken string) error {
+	_, err := ask(ctx, p, id, pb.NodeClient.SignIn, &pb.SignInRequest{IdToken: idToken})
+	return err
+}
+
 // ListWorkers asks the leader for its workers on behalf of the caller in ctx. The read is stale, so
 // it does not wait for a quorum.
 func (p *Peers) ListWorkers(ctx context.Context, id string, query registry.WorkerQuery) (registry.WorkerList, error) {

@@ -101,3 +101,16 @@ func (s *nodeService) ReadIndex(ctx context.Context, _ *pb.ReadIndexRequest) (*p
 	index, err := s.backend.ReadIndex(ctx)
 	return &pb.ReadIndexResponse{Index: index}, err
 }
+
+// signInBackend is implemented by a [NodeBackend] that accepts the ID tokens of people.
+type signInBackend interface {
+	SignIn(ctx context.Context, idToken string) error
+}
+
+func (s *nodeService) SignIn(ctx context.Context, in *pb.SignInRequest) (*pb.SignInResponse, error) {
+	backend, err := offered[signInBackend](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.SignInResponse), backend.SignIn(ctx, in.GetIdToken())
+}

@@ -55,7 +55,7 @@ func (s *registryService) ListRetention(ctx context.Context, _ *pb.ListRetention
 
 // offered returns the backend as an optional interface. Backend itself cannot gain methods without
 // breaking its implementations.
-func offered[T any](backend Backend) (T, error) {
+func offered[T any](backend any) (T, error) {
 	calls, ok := backend.(T)
 	if !ok {
 		return calls, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not implement %T", (*T)(nil))

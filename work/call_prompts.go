@@ -139,7 +139,7 @@ func (r round) send(ctx context.Context, a *attempt, previous round, now time.Ti
 // question. An older leader would store the question all the same, and then accept any answer.
 func (a *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
 	if prompt.Approvers != nil && !a.OnlyReplays {
-		return a.probeApprovers(ctx) // a cluster that enforces those also validates
+		return a.probeApprovers(ctx, prompt) // a cluster that enforces those also validates
 	}
 	if !prompt.Validated {
 		return nil, nil
@@ -154,7 +154,7 @@ func (a *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt
 	return nil, err
 }
 
-func (a *attempt) probeApprovers(ctx context.Context) (failure, err error) {
+func (a *attempt) probeApprovers(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
 	cluster, ok := a.worker.registry.(interface {
 		ClusterStatus(context.Context) (registry.ClusterStatus, error)
 	})
@@ -162,8 +162,15 @@ func (a *attempt) probeApprovers(ctx context.Context) (failure, err error) {
 		return Fail(FailureInvalidStep, errors.New("a question with approvers needs the client of a cluster with TLS: with another registry, ask without approvers")), nil
 	}
 	status, err := cluster.ClusterStatus(ctx)
-	if err == nil && !slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.Format >= rules.ApproversFormat }) {
-		return Code(FailureUnsupported, journal.ErrApproversUnsupported), nil
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	var format uint32
+	for _, member := range status.Members {
+		format = max(format, member.Format)
+	}
+	if unsupported := prompt.CheckFormat(format); unsupported != nil {
+		return Code(FailureUnsupported, unsupported), nil
+	}
+	return nil, nil
 }

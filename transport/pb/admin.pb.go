@@ -256,9 +256,11 @@ type Token struct {
 	MadeBy   string                 `protobuf:"bytes,7,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	MadeWith string                 `protobuf:"bytes,8,opt,name=made_with,json=madeWith,proto3" json:"made_with,omitempty"`
 	// 0 for a token created in format 1.
-	MadeAtMs      uint64   `protobuf:"varint,9,opt,name=made_at_ms,json=madeAtMs,proto3" json:"made_at_ms,omitempty"`
-	KindPrefixes  []string `protobuf:"bytes,10,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
-	Outbox        string   `protobuf:"bytes,11,opt,name=outbox,proto3" json:"outbox,omitempty"`
+	MadeAtMs     uint64   `protobuf:"varint,9,opt,name=made_at_ms,json=madeAtMs,proto3" json:"made_at_ms,omitempty"`
+	KindPrefixes []string `protobuf:"bytes,10,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
+	Outbox       string   `protobuf:"bytes,11,opt,name=outbox,proto3" json:"outbox,omitempty"`
+	// The token is stored for an ID token. Its name is the person's full name, and made_by the issuer.
+	Person        bool `protobuf:"varint,12,opt,name=person,proto3" json:"person,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -368,6 +370,13 @@ func (x *Token) GetOutbox() string {
 		return x.Outbox
 	}
 	return ""
+}
+
+func (x *Token) GetPerson() bool {
+	if x != nil {
+		return x.Person
+	}
+	return false
 }
 
 // RevokeTokenRequest names the token.
@@ -534,6 +543,323 @@ func (x *ListTokensResponse) GetTokens() []*Token {
 	return nil
 }
 
+// RevokePersonRequest names the person, as oidc/ALIAS/NAME.
+type RevokePersonRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Person        string                 `protobuf:"bytes,1,opt,name=person,proto3" json:"person,omitempty"` // required
+	Block         bool                   `protobuf:"varint,2,opt,name=block,proto3" json:"block,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokePersonRequest) Reset() {
+	*x = RevokePersonRequest{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokePersonRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokePersonRequest) ProtoMessage() {}
+
+func (x *RevokePersonRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokePersonRequest.ProtoReflect.Descriptor instead.
+func (*RevokePersonRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RevokePersonRequest) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+func (x *RevokePersonRequest) GetBlock() bool {
+	if x != nil {
+		return x.Block
+	}
+	return false
+}
+
+// RevokePersonResponse is empty.
+type RevokePersonResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokePersonResponse) Reset() {
+	*x = RevokePersonResponse{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokePersonResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokePersonResponse) ProtoMessage() {}
+
+func (x *RevokePersonResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokePersonResponse.ProtoReflect.Descriptor instead.
+func (*RevokePersonResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+// UnblockPersonRequest names the person, as oidc/ALIAS/NAME.
+type UnblockPersonRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Person        string                 `protobuf:"bytes,1,opt,name=person,proto3" json:"person,omitempty"` // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnblockPersonRequest) Reset() {
+	*x = UnblockPersonRequest{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnblockPersonRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnblockPersonRequest) ProtoMessage() {}
+
+func (x *UnblockPersonRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnblockPersonRequest.ProtoReflect.Descriptor instead.
+func (*UnblockPersonRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *UnblockPersonRequest) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+// UnblockPersonResponse is empty.
+type UnblockPersonResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnblockPersonResponse) Reset() {
+	*x = UnblockPersonResponse{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnblockPersonResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnblockPersonResponse) ProtoMessage() {}
+
+func (x *UnblockPersonResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnblockPersonResponse.ProtoReflect.Descriptor instead.
+func (*UnblockPersonResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+// ListRevocationsRequest has no arguments.
+type ListRevocationsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRevocationsRequest) Reset() {
+	*x = ListRevocationsRequest{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRevocationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRevocationsRequest) ProtoMessage() {}
+
+func (x *ListRevocationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRevocationsRequest.ProtoReflect.Descriptor instead.
+func (*ListRevocationsRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+// ListRevocationsResponse lists the revocations.
+type ListRevocationsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revocations   []*Revocation          `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRevocationsResponse) Reset() {
+	*x = ListRevocationsResponse{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRevocationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRevocationsResponse) ProtoMessage() {}
+
+func (x *ListRevocationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRevocationsResponse.ProtoReflect.Descriptor instead.
+func (*ListRevocationsResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ListRevocationsResponse) GetRevocations() []*Revocation {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
+// Revocation says which of a person's ID tokens are rejected.
+type Revocation struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Person string                 `protobuf:"bytes,1,opt,name=person,proto3" json:"person,omitempty"`
+	// The time of the last change. ID tokens that were issued up to then are rejected.
+	AtMs uint64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Later ID tokens are rejected too.
+	Blocked       bool `protobuf:"varint,3,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revocation) Reset() {
+	*x = Revocation{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revocation) ProtoMessage() {}
+
+func (x *Revocation) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
+func (*Revocation) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Revocation) GetPerson() string {
+	if x != nil {
+		return x.Person
+	}
+	return ""
+}
+
+func (x *Revocation) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Revocation) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
+}
+
 // ClusterStatusRequest has no arguments.
 type ClusterStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -543,7 +869,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[7]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +881,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[7]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +894,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 // ClusterStatusResponse is the cluster as one node sees it.
@@ -590,7 +916,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[8]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -602,7 +928,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[8]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -615,7 +941,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -686,7 +1012,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[9]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +1024,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[9]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +1037,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Finding) GetSeverity() string {
@@ -764,7 +1090,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[10]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +1102,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[10]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +1115,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -905,7 +1231,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[11]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1243,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[11]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1256,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeStatus) GetRole() string {
@@ -1204,7 +1530,7 @@ type ValueStoreStatus struct {
 
 func (x *ValueStoreStatus) Reset() {
 	*x = ValueStoreStatus{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1542,7 @@ func (x *ValueStoreStatus) String() string {
 func (*ValueStoreStatus) ProtoMessage() {}
 
 func (x *ValueStoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1555,7 @@ func (x *ValueStoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValueStoreStatus.ProtoReflect.Descriptor instead.
 func (*ValueStoreStatus) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ValueStoreStatus) GetReadError() string {
@@ -1266,7 +1592,7 @@ type Credentials struct {
 
 func (x *Credentials) Reset() {
 	*x = Credentials{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1604,7 @@ func (x *Credentials) String() string {
 func (*Credentials) ProtoMessage() {}
 
 func (x *Credentials) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1617,7 @@ func (x *Credentials) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credentials.ProtoReflect.Descriptor instead.
 func (*Credentials) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Credentials) GetRefused() string {
@@ -1324,7 +1650,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1662,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1675,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Credential) GetKind() string {
@@ -1403,7 +1729,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1415,7 +1741,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1428,7 +1754,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Alarm) GetWatchdog() string {
@@ -1483,7 +1809,7 @@ type LostEntries struct {
 
 func (x *LostEntries) Reset() {
 	*x = LostEntries{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1821,7 @@ func (x *LostEntries) String() string {
 func (*LostEntries) ProtoMessage() {}
 
 func (x *LostEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1834,7 @@ func (x *LostEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostEntries.ProtoReflect.Descriptor instead.
 func (*LostEntries) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LostEntries) GetFolder() string {
@@ -1599,7 +1925,7 @@ type MissingWrites struct {
 
 func (x *MissingWrites) Reset() {
 	*x = MissingWrites{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1937,7 @@ func (x *MissingWrites) String() string {
 func (*MissingWrites) ProtoMessage() {}
 
 func (x *MissingWrites) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1950,7 @@ func (x *MissingWrites) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingWrites.ProtoReflect.Descriptor instead.
 func (*MissingWrites) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MissingWrites) GetRevision() uint64 {
@@ -1673,7 +1999,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1685,7 +2011,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1698,7 +2024,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransferLeadershipRequest) GetToId() string {
@@ -1717,7 +2043,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +2055,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +2068,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 // FormClusterRequest names the nodes to leave out.
@@ -1755,7 +2081,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +2093,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +2106,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FormClusterRequest) GetLeaveOut() []string {
@@ -1799,7 +2125,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +2137,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +2150,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 // AddMemberRequest names the new node.
@@ -1841,7 +2167,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +2179,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +2192,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddMemberRequest) GetId() string {
@@ -1899,7 +2225,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2237,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2250,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 // RemoveMemberRequest names the node to remove.
@@ -1939,7 +2265,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +2277,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +2290,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1990,7 +2316,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2328,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2341,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 // TakeSnapshotRequest has no arguments.
@@ -2027,7 +2353,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2365,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2378,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 // TakeSnapshotResponse is empty.
@@ -2064,7 +2390,7 @@ type TakeSnapshotResponse struct {
 
 func (x *TakeSnapshotResponse) Reset() {
 	*x = TakeSnapshotResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2402,7 @@ func (x *TakeSnapshotResponse) String() string {
 func (*TakeSnapshotResponse) ProtoMessage() {}
 
 func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2415,7 @@ func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 // VerifyStateRequest has no arguments.
@@ -2101,7 +2427,7 @@ type VerifyStateRequest struct {
 
 func (x *VerifyStateRequest) Reset() {
 	*x = VerifyStateRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2439,7 @@ func (x *VerifyStateRequest) String() string {
 func (*VerifyStateRequest) ProtoMessage() {}
 
 func (x *VerifyStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2452,7 @@ func (x *VerifyStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyStateRequest.ProtoReflect.Descriptor instead.
 func (*VerifyStateRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 // VerifyStateResponse is the state's hash at one index on every member.
@@ -2142,7 +2468,7 @@ type VerifyStateResponse struct {
 
 func (x *VerifyStateResponse) Reset() {
 	*x = VerifyStateResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2480,7 @@ func (x *VerifyStateResponse) String() string {
 func (*VerifyStateResponse) ProtoMessage() {}
 
 func (x *VerifyStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2493,7 @@ func (x *VerifyStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyStateResponse.ProtoReflect.Descriptor instead.
 func (*VerifyStateResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VerifyStateResponse) GetIndex() uint64 {
@@ -2203,7 +2529,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2541,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2554,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MemberState) GetId() string {
@@ -2261,7 +2587,7 @@ type MendClockRequest struct {
 
 func (x *MendClockRequest) Reset() {
 	*x = MendClockRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2599,7 @@ func (x *MendClockRequest) String() string {
 func (*MendClockRequest) ProtoMessage() {}
 
 func (x *MendClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2612,7 @@ func (x *MendClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MendClockRequest.ProtoReflect.Descriptor instead.
 func (*MendClockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 // MendClockResponse is empty.
@@ -2298,7 +2624,7 @@ type MendClockResponse struct {
 
 func (x *MendClockResponse) Reset() {
 	*x = MendClockResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2310,7 +2636,7 @@ func (x *MendClockResponse) String() string {
 func (*MendClockResponse) ProtoMessage() {}
 
 func (x *MendClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2323,7 +2649,7 @@ func (x *MendClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MendClockResponse.ProtoReflect.Descriptor instead.
 func (*MendClockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 // AcceptLossRequest has no arguments.
@@ -2335,7 +2661,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2673,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2686,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 // AcceptLossResponse is empty.
@@ -2372,7 +2698,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2710,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2723,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 // SetLogLevelRequest sets the minimum log level.
@@ -2413,7 +2739,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2751,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2764,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -2464,7 +2790,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2802,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2815,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 // DiagnoseRequest names the file.
@@ -2506,7 +2832,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2844,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +2857,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DiagnoseRequest) GetFile() string {
@@ -2558,7 +2884,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2896,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2909,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DiagnoseResponse) GetData() []byte {
@@ -2602,7 +2928,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2940,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2953,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 // SaveBackupResponse is one chunk of a backup. The backup is complete only if the stream finishes
@@ -2644,7 +2970,7 @@ type SaveBackupResponse struct {
 
 func (x *SaveBackupResponse) Reset() {
 	*x = SaveBackupResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[40]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2982,7 @@ func (x *SaveBackupResponse) String() string {
 func (*SaveBackupResponse) ProtoMessage() {}
 
 func (x *SaveBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[40]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2995,7 @@ func (x *SaveBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupResponse.ProtoReflect.Descriptor instead.
 func (*SaveBackupResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SaveBackupResponse) GetData() []byte {
@@ -2708,7 +3034,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x06outbox\x18\a \x01(\tR\x06outbox\"W\n" +
 	"\x13CreateTokenResponse\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\x12(\n" +
-	"\x05token\x18\x02 \x01(\v2\x12.holdfast.v1.TokenR\x05token\"\xc8\x02\n" +
+	"\x05token\x18\x02 \x01(\v2\x12.holdfast.v1.TokenR\x05token\"\xe0\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -2723,13 +3049,29 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"made_at_ms\x18\t \x01(\x04R\bmadeAtMs\x12#\n" +
 	"\rkind_prefixes\x18\n" +
 	" \x03(\tR\fkindPrefixes\x12\x16\n" +
-	"\x06outbox\x18\v \x01(\tR\x06outbox\"$\n" +
+	"\x06outbox\x18\v \x01(\tR\x06outbox\x12\x16\n" +
+	"\x06person\x18\f \x01(\bR\x06person\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
 	"\x13RevokeTokenResponse\"\x13\n" +
 	"\x11ListTokensRequest\"@\n" +
 	"\x12ListTokensResponse\x12*\n" +
-	"\x06tokens\x18\x01 \x03(\v2\x12.holdfast.v1.TokenR\x06tokens\"\x16\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x12.holdfast.v1.TokenR\x06tokens\"C\n" +
+	"\x13RevokePersonRequest\x12\x16\n" +
+	"\x06person\x18\x01 \x01(\tR\x06person\x12\x14\n" +
+	"\x05block\x18\x02 \x01(\bR\x05block\"\x16\n" +
+	"\x14RevokePersonResponse\".\n" +
+	"\x14UnblockPersonRequest\x12\x16\n" +
+	"\x06person\x18\x01 \x01(\tR\x06person\"\x17\n" +
+	"\x15UnblockPersonResponse\"\x18\n" +
+	"\x16ListRevocationsRequest\"T\n" +
+	"\x17ListRevocationsResponse\x129\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x17.holdfast.v1.RevocationR\vrevocations\"S\n" +
+	"\n" +
+	"Revocation\x12\x16\n" +
+	"\x06person\x18\x01 \x01(\tR\x06person\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x18\n" +
+	"\ablocked\x18\x03 \x01(\bR\ablocked\"\x16\n" +
 	"\x14ClusterStatusRequest\"\x90\x02\n" +
 	"\x15ClusterStatusResponse\x12\x1d\n" +
 	"\n" +
@@ -2894,7 +3236,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\fROLE_MONITOR\x10\x06\x12\x11\n" +
 	"\rROLE_ARCHIVER\x10\a\x12\x0f\n" +
 	"\vROLE_BACKUP\x10\b\x12\x11\n" +
-	"\rROLE_APPROVER\x10\t2\xee\t\n" +
+	"\rROLE_APPROVER\x10\t2\xfe\v\n" +
 	"\x05Admin\x12[\n" +
 	"\rClusterStatus\x12!.holdfast.v1.ClusterStatusRequest\x1a\".holdfast.v1.ClusterStatusResponse\"\x03\x90\x02\x01\x12e\n" +
 	"\x12TransferLeadership\x12&.holdfast.v1.TransferLeadershipRequest\x1a'.holdfast.v1.TransferLeadershipResponse\x12P\n" +
@@ -2913,7 +3255,10 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\vCreateToken\x12\x1f.holdfast.v1.CreateTokenRequest\x1a .holdfast.v1.CreateTokenResponse\x12P\n" +
 	"\vRevokeToken\x12\x1f.holdfast.v1.RevokeTokenRequest\x1a .holdfast.v1.RevokeTokenResponse\x12R\n" +
 	"\n" +
-	"ListTokens\x12\x1e.holdfast.v1.ListTokensRequest\x1a\x1f.holdfast.v1.ListTokensResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"ListTokens\x12\x1e.holdfast.v1.ListTokensRequest\x1a\x1f.holdfast.v1.ListTokensResponse\"\x03\x90\x02\x01\x12S\n" +
+	"\fRevokePerson\x12 .holdfast.v1.RevokePersonRequest\x1a!.holdfast.v1.RevokePersonResponse\x12V\n" +
+	"\rUnblockPerson\x12!.holdfast.v1.UnblockPersonRequest\x1a\".holdfast.v1.UnblockPersonResponse\x12a\n" +
+	"\x0fListRevocations\x12#.holdfast.v1.ListRevocationsRequest\x1a$.holdfast.v1.ListRevocationsResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_admin_proto_rawDescOnce sync.Once
@@ -2928,7 +3273,7 @@ func file_holdfast_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_holdfast_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_holdfast_v1_admin_proto_goTypes = []any{
 	(Role)(0),                          // 0: holdfast.v1.Role
 	(*CreateTokenRequest)(nil),         // 1: holdfast.v1.CreateTokenRequest
@@ -2938,94 +3283,108 @@ var file_holdfast_v1_admin_proto_goTypes = []any{
 	(*RevokeTokenResponse)(nil),        // 5: holdfast.v1.RevokeTokenResponse
 	(*ListTokensRequest)(nil),          // 6: holdfast.v1.ListTokensRequest
 	(*ListTokensResponse)(nil),         // 7: holdfast.v1.ListTokensResponse
-	(*ClusterStatusRequest)(nil),       // 8: holdfast.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),      // 9: holdfast.v1.ClusterStatusResponse
-	(*Finding)(nil),                    // 10: holdfast.v1.Finding
-	(*MemberStatus)(nil),               // 11: holdfast.v1.MemberStatus
-	(*NodeStatus)(nil),                 // 12: holdfast.v1.NodeStatus
-	(*ValueStoreStatus)(nil),           // 13: holdfast.v1.ValueStoreStatus
-	(*Credentials)(nil),                // 14: holdfast.v1.Credentials
-	(*Credential)(nil),                 // 15: holdfast.v1.Credential
-	(*Alarm)(nil),                      // 16: holdfast.v1.Alarm
-	(*LostEntries)(nil),                // 17: holdfast.v1.LostEntries
-	(*MissingWrites)(nil),              // 18: holdfast.v1.MissingWrites
-	(*TransferLeadershipRequest)(nil),  // 19: holdfast.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 20: holdfast.v1.TransferLeadershipResponse
-	(*FormClusterRequest)(nil),         // 21: holdfast.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 22: holdfast.v1.FormClusterResponse
-	(*AddMemberRequest)(nil),           // 23: holdfast.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 24: holdfast.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),        // 25: holdfast.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 26: holdfast.v1.RemoveMemberResponse
-	(*TakeSnapshotRequest)(nil),        // 27: holdfast.v1.TakeSnapshotRequest
-	(*TakeSnapshotResponse)(nil),       // 28: holdfast.v1.TakeSnapshotResponse
-	(*VerifyStateRequest)(nil),         // 29: holdfast.v1.VerifyStateRequest
-	(*VerifyStateResponse)(nil),        // 30: holdfast.v1.VerifyStateResponse
-	(*MemberState)(nil),                // 31: holdfast.v1.MemberState
-	(*MendClockRequest)(nil),           // 32: holdfast.v1.MendClockRequest
-	(*MendClockResponse)(nil),          // 33: holdfast.v1.MendClockResponse
-	(*AcceptLossRequest)(nil),          // 34: holdfast.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),         // 35: holdfast.v1.AcceptLossResponse
-	(*SetLogLevelRequest)(nil),         // 36: holdfast.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 37: holdfast.v1.SetLogLevelResponse
-	(*DiagnoseRequest)(nil),            // 38: holdfast.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),           // 39: holdfast.v1.DiagnoseResponse
-	(*SaveBackupRequest)(nil),          // 40: holdfast.v1.SaveBackupRequest
-	(*SaveBackupResponse)(nil),         // 41: holdfast.v1.SaveBackupResponse
-	(*SessionScope)(nil),               // 42: holdfast.v1.SessionScope
+	(*RevokePersonRequest)(nil),        // 8: holdfast.v1.RevokePersonRequest
+	(*RevokePersonResponse)(nil),       // 9: holdfast.v1.RevokePersonResponse
+	(*UnblockPersonRequest)(nil),       // 10: holdfast.v1.UnblockPersonRequest
+	(*UnblockPersonResponse)(nil),      // 11: holdfast.v1.UnblockPersonResponse
+	(*ListRevocationsRequest)(nil),     // 12: holdfast.v1.ListRevocationsRequest
+	(*ListRevocationsResponse)(nil),    // 13: holdfast.v1.ListRevocationsResponse
+	(*Revocation)(nil),                 // 14: holdfast.v1.Revocation
+	(*ClusterStatusRequest)(nil),       // 15: holdfast.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),      // 16: holdfast.v1.ClusterStatusResponse
+	(*Finding)(nil),                    // 17: holdfast.v1.Finding
+	(*MemberStatus)(nil),               // 18: holdfast.v1.MemberStatus
+	(*NodeStatus)(nil),                 // 19: holdfast.v1.NodeStatus
+	(*ValueStoreStatus)(nil),           // 20: holdfast.v1.ValueStoreStatus
+	(*Credentials)(nil),                // 21: holdfast.v1.Credentials
+	(*Credential)(nil),                 // 22: holdfast.v1.Credential
+	(*Alarm)(nil),                      // 23: holdfast.v1.Alarm
+	(*LostEntries)(nil),                // 24: holdfast.v1.LostEntries
+	(*MissingWrites)(nil),              // 25: holdfast.v1.MissingWrites
+	(*TransferLeadershipRequest)(nil),  // 26: holdfast.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 27: holdfast.v1.TransferLeadershipResponse
+	(*FormClusterRequest)(nil),         // 28: holdfast.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 29: holdfast.v1.FormClusterResponse
+	(*AddMemberRequest)(nil),           // 30: holdfast.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 31: holdfast.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),        // 32: holdfast.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 33: holdfast.v1.RemoveMemberResponse
+	(*TakeSnapshotRequest)(nil),        // 34: holdfast.v1.TakeSnapshotRequest
+	(*TakeSnapshotResponse)(nil),       // 35: holdfast.v1.TakeSnapshotResponse
+	(*VerifyStateRequest)(nil),         // 36: holdfast.v1.VerifyStateRequest
+	(*VerifyStateResponse)(nil),        // 37: holdfast.v1.VerifyStateResponse
+	(*MemberState)(nil),                // 38: holdfast.v1.MemberState
+	(*MendClockRequest)(nil),           // 39: holdfast.v1.MendClockRequest
+	(*MendClockResponse)(nil),          // 40: holdfast.v1.MendClockResponse
+	(*AcceptLossRequest)(nil),          // 41: holdfast.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),         // 42: holdfast.v1.AcceptLossResponse
+	(*SetLogLevelRequest)(nil),         // 43: holdfast.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 44: holdfast.v1.SetLogLevelResponse
+	(*DiagnoseRequest)(nil),            // 45: holdfast.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 46: holdfast.v1.DiagnoseResponse
+	(*SaveBackupRequest)(nil),          // 47: holdfast.v1.SaveBackupRequest
+	(*SaveBackupResponse)(nil),         // 48: holdfast.v1.SaveBackupResponse
+	(*SessionScope)(nil),               // 49: holdfast.v1.SessionScope
 }
 var file_holdfast_v1_admin_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.CreateTokenRequest.role:type_name -> holdfast.v1.Role
-	42, // 1: holdfast.v1.CreateTokenRequest.scope:type_name -> holdfast.v1.SessionScope
+	49, // 1: holdfast.v1.CreateTokenRequest.scope:type_name -> holdfast.v1.SessionScope
 	3,  // 2: holdfast.v1.CreateTokenResponse.token:type_name -> holdfast.v1.Token
 	0,  // 3: holdfast.v1.Token.role:type_name -> holdfast.v1.Role
-	42, // 4: holdfast.v1.Token.scope:type_name -> holdfast.v1.SessionScope
+	49, // 4: holdfast.v1.Token.scope:type_name -> holdfast.v1.SessionScope
 	3,  // 5: holdfast.v1.ListTokensResponse.tokens:type_name -> holdfast.v1.Token
-	11, // 6: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.MemberStatus
-	10, // 7: holdfast.v1.ClusterStatusResponse.findings:type_name -> holdfast.v1.Finding
-	12, // 8: holdfast.v1.MemberStatus.status:type_name -> holdfast.v1.NodeStatus
-	17, // 9: holdfast.v1.NodeStatus.lost:type_name -> holdfast.v1.LostEntries
-	18, // 10: holdfast.v1.NodeStatus.missing:type_name -> holdfast.v1.MissingWrites
-	14, // 11: holdfast.v1.NodeStatus.credentials:type_name -> holdfast.v1.Credentials
-	16, // 12: holdfast.v1.NodeStatus.alarm:type_name -> holdfast.v1.Alarm
-	13, // 13: holdfast.v1.NodeStatus.value_store:type_name -> holdfast.v1.ValueStoreStatus
-	15, // 14: holdfast.v1.Credentials.known:type_name -> holdfast.v1.Credential
-	31, // 15: holdfast.v1.VerifyStateResponse.members:type_name -> holdfast.v1.MemberState
-	8,  // 16: holdfast.v1.Admin.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	19, // 17: holdfast.v1.Admin.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	21, // 18: holdfast.v1.Admin.FormCluster:input_type -> holdfast.v1.FormClusterRequest
-	23, // 19: holdfast.v1.Admin.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	25, // 20: holdfast.v1.Admin.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	27, // 21: holdfast.v1.Admin.TakeSnapshot:input_type -> holdfast.v1.TakeSnapshotRequest
-	29, // 22: holdfast.v1.Admin.VerifyState:input_type -> holdfast.v1.VerifyStateRequest
-	32, // 23: holdfast.v1.Admin.MendClock:input_type -> holdfast.v1.MendClockRequest
-	34, // 24: holdfast.v1.Admin.AcceptLoss:input_type -> holdfast.v1.AcceptLossRequest
-	36, // 25: holdfast.v1.Admin.SetLogLevel:input_type -> holdfast.v1.SetLogLevelRequest
-	38, // 26: holdfast.v1.Admin.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	40, // 27: holdfast.v1.Admin.SaveBackup:input_type -> holdfast.v1.SaveBackupRequest
-	1,  // 28: holdfast.v1.Admin.CreateToken:input_type -> holdfast.v1.CreateTokenRequest
-	4,  // 29: holdfast.v1.Admin.RevokeToken:input_type -> holdfast.v1.RevokeTokenRequest
-	6,  // 30: holdfast.v1.Admin.ListTokens:input_type -> holdfast.v1.ListTokensRequest
-	9,  // 31: holdfast.v1.Admin.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	20, // 32: holdfast.v1.Admin.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	22, // 33: holdfast.v1.Admin.FormCluster:output_type -> holdfast.v1.FormClusterResponse
-	24, // 34: holdfast.v1.Admin.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	26, // 35: holdfast.v1.Admin.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	28, // 36: holdfast.v1.Admin.TakeSnapshot:output_type -> holdfast.v1.TakeSnapshotResponse
-	30, // 37: holdfast.v1.Admin.VerifyState:output_type -> holdfast.v1.VerifyStateResponse
-	33, // 38: holdfast.v1.Admin.MendClock:output_type -> holdfast.v1.MendClockResponse
-	35, // 39: holdfast.v1.Admin.AcceptLoss:output_type -> holdfast.v1.AcceptLossResponse
-	37, // 40: holdfast.v1.Admin.SetLogLevel:output_type -> holdfast.v1.SetLogLevelResponse
-	39, // 41: holdfast.v1.Admin.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	41, // 42: holdfast.v1.Admin.SaveBackup:output_type -> holdfast.v1.SaveBackupResponse
-	2,  // 43: holdfast.v1.Admin.CreateToken:output_type -> holdfast.v1.CreateTokenResponse
-	5,  // 44: holdfast.v1.Admin.RevokeToken:output_type -> holdfast.v1.RevokeTokenResponse
-	7,  // 45: holdfast.v1.Admin.ListTokens:output_type -> holdfast.v1.ListTokensResponse
-	31, // [31:46] is the sub-list for method output_type
-	16, // [16:31] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	14, // 6: holdfast.v1.ListRevocationsResponse.revocations:type_name -> holdfast.v1.Revocation
+	18, // 7: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.MemberStatus
+	17, // 8: holdfast.v1.ClusterStatusResponse.findings:type_name -> holdfast.v1.Finding
+	19, // 9: holdfast.v1.MemberStatus.status:type_name -> holdfast.v1.NodeStatus
+	24, // 10: holdfast.v1.NodeStatus.lost:type_name -> holdfast.v1.LostEntries
+	25, // 11: holdfast.v1.NodeStatus.missing:type_name -> holdfast.v1.MissingWrites
+	21, // 12: holdfast.v1.NodeStatus.credentials:type_name -> holdfast.v1.Credentials
+	23, // 13: holdfast.v1.NodeStatus.alarm:type_name -> holdfast.v1.Alarm
+	20, // 14: holdfast.v1.NodeStatus.value_store:type_name -> holdfast.v1.ValueStoreStatus
+	22, // 15: holdfast.v1.Credentials.known:type_name -> holdfast.v1.Credential
+	38, // 16: holdfast.v1.VerifyStateResponse.members:type_name -> holdfast.v1.MemberState
+	15, // 17: holdfast.v1.Admin.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	26, // 18: holdfast.v1.Admin.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	28, // 19: holdfast.v1.Admin.FormCluster:input_type -> holdfast.v1.FormClusterRequest
+	30, // 20: holdfast.v1.Admin.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	32, // 21: holdfast.v1.Admin.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	34, // 22: holdfast.v1.Admin.TakeSnapshot:input_type -> holdfast.v1.TakeSnapshotRequest
+	36, // 23: holdfast.v1.Admin.VerifyState:input_type -> holdfast.v1.VerifyStateRequest
+	39, // 24: holdfast.v1.Admin.MendClock:input_type -> holdfast.v1.MendClockRequest
+	41, // 25: holdfast.v1.Admin.AcceptLoss:input_type -> holdfast.v1.AcceptLossRequest
+	43, // 26: holdfast.v1.Admin.SetLogLevel:input_type -> holdfast.v1.SetLogLevelRequest
+	45, // 27: holdfast.v1.Admin.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	47, // 28: holdfast.v1.Admin.SaveBackup:input_type -> holdfast.v1.SaveBackupRequest
+	1,  // 29: holdfast.v1.Admin.CreateToken:input_type -> holdfast.v1.CreateTokenRequest
+	4,  // 30: holdfast.v1.Admin.RevokeToken:input_type -> holdfast.v1.RevokeTokenRequest
+	6,  // 31: holdfast.v1.Admin.ListTokens:input_type -> holdfast.v1.ListTokensRequest
+	8,  // 32: holdfast.v1.Admin.RevokePerson:input_type -> holdfast.v1.RevokePersonRequest
+	10, // 33: holdfast.v1.Admin.UnblockPerson:input_type -> holdfast.v1.UnblockPersonRequest
+	12, // 34: holdfast.v1.Admin.ListRevocations:input_type -> holdfast.v1.ListRevocationsRequest
+	16, // 35: holdfast.v1.Admin.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	27, // 36: holdfast.v1.Admin.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	29, // 37: holdfast.v1.Admin.FormCluster:output_type -> holdfast.v1.FormClusterResponse
+	31, // 38: holdfast.v1.Admin.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	33, // 39: holdfast.v1.Admin.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	35, // 40: holdfast.v1.Admin.TakeSnapshot:output_type -> holdfast.v1.TakeSnapshotResponse
+	37, // 41: holdfast.v1.Admin.VerifyState:output_type -> holdfast.v1.VerifyStateResponse
+	40, // 42: holdfast.v1.Admin.MendClock:output_type -> holdfast.v1.MendClockResponse
+	42, // 43: holdfast.v1.Admin.AcceptLoss:output_type -> holdfast.v1.AcceptLossResponse
+	44, // 44: holdfast.v1.Admin.SetLogLevel:output_type -> holdfast.v1.SetLogLevelResponse
+	46, // 45: holdfast.v1.Admin.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	48, // 46: holdfast.v1.Admin.SaveBackup:output_type -> holdfast.v1.SaveBackupResponse
+	2,  // 47: holdfast.v1.Admin.CreateToken:output_type -> holdfast.v1.CreateTokenResponse
+	5,  // 48: holdfast.v1.Admin.RevokeToken:output_type -> holdfast.v1.RevokeTokenResponse
+	7,  // 49: holdfast.v1.Admin.ListTokens:output_type -> holdfast.v1.ListTokensResponse
+	9,  // 50: holdfast.v1.Admin.RevokePerson:output_type -> holdfast.v1.RevokePersonResponse
+	11, // 51: holdfast.v1.Admin.UnblockPerson:output_type -> holdfast.v1.UnblockPersonResponse
+	13, // 52: holdfast.v1.Admin.ListRevocations:output_type -> holdfast.v1.ListRevocationsResponse
+	35, // [35:53] is the sub-list for method output_type
+	17, // [17:35] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_admin_proto_init() }
@@ -3040,7 +3399,7 @@ func file_holdfast_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_admin_proto_rawDesc), len(file_holdfast_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

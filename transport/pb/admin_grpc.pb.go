@@ -34,6 +34,9 @@ const (
 	Admin_CreateToken_FullMethodName        = "/holdfast.v1.Admin/CreateToken"
 	Admin_RevokeToken_FullMethodName        = "/holdfast.v1.Admin/RevokeToken"
 	Admin_ListTokens_FullMethodName         = "/holdfast.v1.Admin/ListTokens"
+	Admin_RevokePerson_FullMethodName       = "/holdfast.v1.Admin/RevokePerson"
+	Admin_UnblockPerson_FullMethodName      = "/holdfast.v1.Admin/UnblockPerson"
+	Admin_ListRevocations_FullMethodName    = "/holdfast.v1.Admin/ListRevocations"
 )
 
 // AdminClient is the client API for Admin service.
@@ -87,6 +90,14 @@ type AdminClient interface {
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
+	// RevokePerson rejects the ID tokens that have been issued to a person so far, and with block also
+	// future ones. Errors: InvalidArgument, Overloaded, Unsupported, OutcomeUnknown.
+	RevokePerson(ctx context.Context, in *RevokePersonRequest, opts ...grpc.CallOption) (*RevokePersonResponse, error)
+	// UnblockPerson accepts the ID tokens that are issued to a blocked person from now on. Errors:
+	// InvalidArgument, Unsupported, OutcomeUnknown.
+	UnblockPerson(ctx context.Context, in *UnblockPersonRequest, opts ...grpc.CallOption) (*UnblockPersonResponse, error)
+	// ListRevocations returns the revoked and blocked people, ordered by name.
+	ListRevocations(ctx context.Context, in *ListRevocationsRequest, opts ...grpc.CallOption) (*ListRevocationsResponse, error)
 }
 
 type adminClient struct {
@@ -256,6 +267,36 @@ func (c *adminClient) ListTokens(ctx context.Context, in *ListTokensRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) RevokePerson(ctx context.Context, in *RevokePersonRequest, opts ...grpc.CallOption) (*RevokePersonResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokePersonResponse)
+	err := c.cc.Invoke(ctx, Admin_RevokePerson_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) UnblockPerson(ctx context.Context, in *UnblockPersonRequest, opts ...grpc.CallOption) (*UnblockPersonResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnblockPersonResponse)
+	err := c.cc.Invoke(ctx, Admin_UnblockPerson_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListRevocations(ctx context.Context, in *ListRevocationsRequest, opts ...grpc.CallOption) (*ListRevocationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRevocationsResponse)
+	err := c.cc.Invoke(ctx, Admin_ListRevocations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -307,6 +348,14 @@ type AdminServer interface {
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
+	// RevokePerson rejects the ID tokens that have been issued to a person so far, and with block also
+	// future ones. Errors: InvalidArgument, Overloaded, Unsupported, OutcomeUnknown.
+	RevokePerson(context.Context, *RevokePersonRequest) (*RevokePersonResponse, error)
+	// UnblockPerson accepts the ID tokens that are issued to a blocked person from now on. Errors:
+	// InvalidArgument, Unsupported, OutcomeUnknown.
+	UnblockPerson(context.Context, *UnblockPersonRequest) (*UnblockPersonResponse, error)
+	// ListRevocations returns the revoked and blocked people, ordered by name.
+	ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -361,6 +410,15 @@ func (UnimplementedAdminServer) RevokeToken(context.Context, *RevokeTokenRequest
 }
 func (UnimplementedAdminServer) ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTokens not implemented")
+}
+func (UnimplementedAdminServer) RevokePerson(context.Context, *RevokePersonRequest) (*RevokePersonResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokePerson not implemented")
+}
+func (UnimplementedAdminServer) UnblockPerson(context.Context, *UnblockPersonRequest) (*UnblockPersonResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnblockPerson not implemented")
+}
+func (UnimplementedAdminServer) ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRevocations not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -646,6 +704,60 @@ func _Admin_ListTokens_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_RevokePerson_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokePersonRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RevokePerson(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RevokePerson_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RevokePerson(ctx, req.(*RevokePersonRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_UnblockPerson_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UnblockPersonRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).UnblockPerson(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_UnblockPerson_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).UnblockPerson(ctx, req.(*UnblockPersonRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListRevocations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRevocationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListRevocations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListRevocations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListRevocations(ctx, req.(*ListRevocationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -708,6 +820,18 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTokens",
 			Handler:    _Admin_ListTokens_Handler,
+		},
+		{
+			MethodName: "RevokePerson",
+			Handler:    _Admin_RevokePerson_Handler,
+		},
+		{
+			MethodName: "UnblockPerson",
+			Handler:    _Admin_UnblockPerson_Handler,
+		},
+		{
+			MethodName: "ListRevocations",
+			Handler:    _Admin_ListRevocations_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -357,6 +357,88 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 	return 0
 }
 
+// SignInRequest has the ID token that a caller has presented.
+type SignInRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	IdToken       string                 `protobuf:"bytes,1,opt,name=id_token,json=idToken,proto3" json:"id_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignInRequest) Reset() {
+	*x = SignInRequest{}
+	mi := &file_holdfast_v1_node_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignInRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignInRequest) ProtoMessage() {}
+
+func (x *SignInRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_node_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignInRequest.ProtoReflect.Descriptor instead.
+func (*SignInRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_node_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SignInRequest) GetIdToken() string {
+	if x != nil {
+		return x.IdToken
+	}
+	return ""
+}
+
+// SignInResponse is empty.
+type SignInResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignInResponse) Reset() {
+	*x = SignInResponse{}
+	mi := &file_holdfast_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignInResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignInResponse) ProtoMessage() {}
+
+func (x *SignInResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignInResponse.ProtoReflect.Descriptor instead.
+func (*SignInResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
 var File_holdfast_v1_node_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_node_proto_rawDesc = "" +
@@ -374,13 +456,17 @@ const file_holdfast_v1_node_proto_rawDesc = "" +
 	"\x04hash\x18\x01 \x01(\tR\x04hash\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index2\xd3\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"*\n" +
+	"\rSignInRequest\x12\x19\n" +
+	"\bid_token\x18\x01 \x01(\tR\aidToken\"\x10\n" +
+	"\x0eSignInResponse2\x96\x03\n" +
 	"\x04Node\x12U\n" +
 	"\vCurrentTerm\x12\x1f.holdfast.v1.CurrentTermRequest\x1a .holdfast.v1.CurrentTermResponse\"\x03\x90\x02\x01\x12R\n" +
 	"\n" +
 	"NodeStatus\x12\x1e.holdfast.v1.NodeStatusRequest\x1a\x1f.holdfast.v1.NodeStatusResponse\"\x03\x90\x02\x01\x12O\n" +
 	"\tStateHash\x12\x1d.holdfast.v1.StateHashRequest\x1a\x1e.holdfast.v1.StateHashResponse\"\x03\x90\x02\x01\x12O\n" +
-	"\tReadIndex\x12\x1d.holdfast.v1.ReadIndexRequest\x1a\x1e.holdfast.v1.ReadIndexResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\tReadIndex\x12\x1d.holdfast.v1.ReadIndexRequest\x1a\x1e.holdfast.v1.ReadIndexResponse\"\x03\x90\x02\x01\x12A\n" +
+	"\x06SignIn\x12\x1a.holdfast.v1.SignInRequest\x1a\x1b.holdfast.v1.SignInResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_node_proto_rawDescOnce sync.Once
@@ -394,7 +480,7 @@ func file_holdfast_v1_node_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_node_proto_rawDescData
 }
 
-var file_holdfast_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_holdfast_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_holdfast_v1_node_proto_goTypes = []any{
 	(*CurrentTermRequest)(nil),  // 0: holdfast.v1.CurrentTermRequest
 	(*CurrentTermResponse)(nil), // 1: holdfast.v1.CurrentTermResponse
@@ -404,23 +490,27 @@ var file_holdfast_v1_node_proto_goTypes = []any{
 	(*StateHashResponse)(nil),   // 5: holdfast.v1.StateHashResponse
 	(*ReadIndexRequest)(nil),    // 6: holdfast.v1.ReadIndexRequest
 	(*ReadIndexResponse)(nil),   // 7: holdfast.v1.ReadIndexResponse
-	(*NodeStatus)(nil),          // 8: holdfast.v1.NodeStatus
+	(*SignInRequest)(nil),       // 8: holdfast.v1.SignInRequest
+	(*SignInResponse)(nil),      // 9: holdfast.v1.SignInResponse
+	(*NodeStatus)(nil),          // 10: holdfast.v1.NodeStatus
 }
 var file_holdfast_v1_node_proto_depIdxs = []int32{
-	8, // 0: holdfast.v1.NodeStatusResponse.status:type_name -> holdfast.v1.NodeStatus
-	0, // 1: holdfast.v1.Node.CurrentTerm:input_type -> holdfast.v1.CurrentTermRequest
-	2, // 2: holdfast.v1.Node.NodeStatus:input_type -> holdfast.v1.NodeStatusRequest
-	4, // 3: holdfast.v1.Node.StateHash:input_type -> holdfast.v1.StateHashRequest
-	6, // 4: holdfast.v1.Node.ReadIndex:input_type -> holdfast.v1.ReadIndexRequest
-	1, // 5: holdfast.v1.Node.CurrentTerm:output_type -> holdfast.v1.CurrentTermResponse
-	3, // 6: holdfast.v1.Node.NodeStatus:output_type -> holdfast.v1.NodeStatusResponse
-	5, // 7: holdfast.v1.Node.StateHash:output_type -> holdfast.v1.StateHashResponse
-	7, // 8: holdfast.v1.Node.ReadIndex:output_type -> holdfast.v1.ReadIndexResponse
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	10, // 0: holdfast.v1.NodeStatusResponse.status:type_name -> holdfast.v1.NodeStatus
+	0,  // 1: holdfast.v1.Node.CurrentTerm:input_type -> holdfast.v1.CurrentTermRequest
+	2,  // 2: holdfast.v1.Node.NodeStatus:input_type -> holdfast.v1.NodeStatusRequest
+	4,  // 3: holdfast.v1.Node.StateHash:input_type -> holdfast.v1.StateHashRequest
+	6,  // 4: holdfast.v1.Node.ReadIndex:input_type -> holdfast.v1.ReadIndexRequest
+	8,  // 5: holdfast.v1.Node.SignIn:input_type -> holdfast.v1.SignInRequest
+	1,  // 6: holdfast.v1.Node.CurrentTerm:output_type -> holdfast.v1.CurrentTermResponse
+	3,  // 7: holdfast.v1.Node.NodeStatus:output_type -> holdfast.v1.NodeStatusResponse
+	5,  // 8: holdfast.v1.Node.StateHash:output_type -> holdfast.v1.StateHashResponse
+	7,  // 9: holdfast.v1.Node.ReadIndex:output_type -> holdfast.v1.ReadIndexResponse
+	9,  // 10: holdfast.v1.Node.SignIn:output_type -> holdfast.v1.SignInResponse
+	6,  // [6:11] is the sub-list for method output_type
+	1,  // [1:6] is the sub-list for method input_type
+	1,  // [1:1] is the sub-list for extension type_name
+	1,  // [1:1] is the sub-list for extension extendee
+	0,  // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_node_proto_init() }
@@ -435,7 +525,7 @@ func file_holdfast_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_node_proto_rawDesc), len(file_holdfast_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -3952,6 +3952,35 @@ func (d *decoder) retentionRule(m *pb.RetentionRule) registry.RetentionRule {
 	}
 }
 
+func RevocationToPB(in registry.Revocation) *pb.Revocation { return revocationToPB(&in) }
+
+func RevocationFromPB(m *pb.Revocation) (registry.Revocation, error) {
+	return decode(m, "revocation", (*decoder).revocation)
+}
+
+func revocationToPB(in *registry.Revocation) *pb.Revocation {
+	out := new(pb.Revocation)
+	fillRevocation(out, in)
+	return out
+}
+
+func fillRevocation(out *pb.Revocation, in *registry.Revocation) {
+	out.Person = in.Person
+	out.AtMs = in.AtMs
+	out.Blocked = in.Blocked
+}
+
+func (d *decoder) revocation(m *pb.Revocation) registry.Revocation {
+	if m == nil {
+		return registry.Revocation{}
+	}
+	return registry.Revocation{
+		Person:  m.Person,
+		AtMs:    m.AtMs,
+		Blocked: m.Blocked,
+	}
+}
+
 func RunFailureToPB(in registry.RunFailure) *pb.RunFailure { return runFailureToPB(&in) }
 
 func RunFailureFromPB(m *pb.RunFailure) (registry.RunFailure, error) {
@@ -4429,6 +4458,7 @@ func fillToken(out *pb.Token, in *registry.Token) {
 	out.MadeAtMs = in.MadeAtMs
 	out.KindPrefixes = in.KindPrefixes
 	out.Outbox = in.Outbox
+	out.Person = in.Person
 }
 
 func (d *decoder) token(m *pb.Token) registry.Token {
@@ -4447,6 +4477,7 @@ func (d *decoder) token(m *pb.Token) registry.Token {
 		MadeAtMs:     m.MadeAtMs,
 		KindPrefixes: m.KindPrefixes,
 		Outbox:       m.Outbox,
+		Person:       m.Person,
 	}
 }
 
@@ -7090,6 +7121,44 @@ func ListTokensResponse(answer []registry.Token) *pb.ListTokensResponse {
 func ListTokensResult(m *pb.ListTokensResponse) (answer []registry.Token, err error) {
 	d := new(decoder)
 	answer = list(d, m.Tokens, "tokens", (*decoder).token)
+	return answer, d.failure()
+}
+
+func RevokePersonRequest(person string, block bool) *pb.RevokePersonRequest {
+	out := new(pb.RevokePersonRequest)
+	out.Person = person
+	out.Block = block
+	return out
+}
+
+func RevokePersonArguments(m *pb.RevokePersonRequest) (person string, block bool, err error) {
+	d := new(decoder)
+	person = m.Person
+	block = m.Block
+	return person, block, d.failure()
+}
+
+func UnblockPersonRequest(person string) *pb.UnblockPersonRequest {
+	out := new(pb.UnblockPersonRequest)
+	out.Person = person
+	return out
+}
+
+func UnblockPersonArguments(m *pb.UnblockPersonRequest) (person string, err error) {
+	d := new(decoder)
+	person = m.Person
+	return person, d.failure()
+}
+
+func ListRevocationsResponse(answer []registry.Revocation) *pb.ListRevocationsResponse {
+	out := new(pb.ListRevocationsResponse)
+	out.Revocations = rows(answer, fillRevocation)
+	return out
+}
+
+func ListRevocationsResult(m *pb.ListRevocationsResponse) (answer []registry.Revocation, err error) {
+	d := new(decoder)
+	answer = list(d, m.Revocations, "revocations", (*decoder).revocation)
 	return answer, d.failure()
 }
 

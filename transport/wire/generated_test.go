@@ -120,6 +120,7 @@ var trips = []trip{
 	newTrip(ReplayToPB, ReplayFromPB),
 	newTrip(RerunToPB, RerunFromPB),
 	newTrip(RetentionRuleToPB, RetentionRuleFromPB),
+	newTrip(RevocationToPB, RevocationFromPB),
 	newTrip(RunFailureToPB, RunFailureFromPB),
 	newTrip(ScheduleKeyToPB, ScheduleKeyFromPB),
 	newTrip(ScheduleRecordToPB, ScheduleRecordFromPB),

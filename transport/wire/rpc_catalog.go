@@ -221,6 +221,9 @@ var rowsOfCalls = map[string]row{
 	"CreateToken":        {Roles: apps, Long: true},
 	"RevokeToken":        {Long: true},
 	"ListTokens":         {},
+	"RevokePerson":       {Long: true},
+	"UnblockPerson":      {Long: true},
+	"ListRevocations":    {},
 }
 
 // Calls indexes the calls by full method name, and CallNamed by short name.

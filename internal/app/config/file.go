@@ -44,32 +44,40 @@ func (c *configFile) errorf(line int, key, format string, args ...any) error {
 	return Invalid(key, "%s: %s", where, fmt.Sprintf(format, args...))
 }
 
-func (c *configFile) read() error {
+// parse returns the top-level node of the file that a flag names. expected describes its content.
+func (c *configFile) parse(flag, expected string) (*yaml.Node, error) {
 	content, err := userinput.ReadFile(c.name, maxConfigBytes)
 	if system := new(fs.PathError); errors.As(err, &system) {
-		return transient("--config", "--config: %v", err)
+		return nil, transient(flag, "%s: %v", flag, err)
 	} else if err != nil {
-		return Invalid("", "%v", err)
+		return nil, Invalid("", "%v", err)
 	}
 	if err := userinput.CheckUTF8(content); err != nil {
-		return c.errorf(0, "", "%v", err)
+		return nil, c.errorf(0, "", "%v", err)
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(content))
 	var document yaml.Node
 	switch err := decoder.Decode(&document); {
 	case errors.Is(err, io.EOF):
-		return c.errorf(0, "", "file is empty, or has only comments; %s", c.allowedKeys())
+		return nil, c.errorf(0, "", "file is empty, or has only comments; %s", expected)
 	case err != nil:
-		return c.syntaxError(content, err)
+		return nil, c.syntaxError(content, err)
 	}
 	var second yaml.Node
 	switch err := decoder.Decode(&second); {
 	case err == nil:
-		return c.errorf(second.Line, "", "file contains more than one YAML document")
+		return nil, c.errorf(second.Line, "", "file contains more than one YAML document")
 	case !errors.Is(err, io.EOF):
-		return c.syntaxError(content, err)
+		return nil, c.syntaxError(content, err)
 	}
-	root := document.Content[0]
+	return document.Content[0], nil
+}
+
+func (c *configFile) read() error {
+	root, err := c.parse("--config", c.allowedKeys())
+	if err != nil {
+		return err
+	}
 	if root.Kind != yaml.MappingNode {
 		return c.errorf(root.Line, "", "the top level must be a mapping, such as `id: n1`; %s", c.allowedKeys())
 	}

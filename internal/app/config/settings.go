@@ -24,6 +24,7 @@ type Settings struct {
 	flags *pflag.FlagSet
 
 	configFile, peers, advertise, streamOrigins string
+	oidcFile                                    string
 	join, insecure, pprof                       bool
 	maxConnections, maxCalls                    uint32
 	snapshotBytes, trailingBytes                byteSize
@@ -36,7 +37,7 @@ type Settings struct {
 func Names() []string { return slices.Clone(names) }
 
 var names = []string{
-	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "insecure", "pprof", "log-level", "log-format", "audit-all",
+	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "oidc-config", "insecure", "pprof", "log-level", "log-format", "audit-all",
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "log-max-age", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
@@ -56,6 +57,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.StringVar(&s.advertise, "advertise-addr", "", "with --join, the `address` at which other nodes reach this one (default --addr)")
 	flags.StringVar(&s.config.HTTPAddr, "http-addr", "", "`address` to listen on for /healthz, /readyz, /metrics and /api/v1/ (default none)")
 	flags.BoolVar(&s.insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
+	flags.StringVar(&s.oidcFile, "oidc-config", "", "YAML `file` that lists the identity providers with which people sign in (OpenID Connect)")
 	flags.BoolVar(&s.pprof, "pprof", false, "serve Go runtime profiles on --http-addr under /debug/pprof/")
 	flags.BoolVar(&s.config.AuditAll, "audit-all", false, "write an audit log line for every write, not only for operator writes and denied ones")
 

@@ -66,6 +66,9 @@ func (s *Settings) Resolve() (node.Config, error) {
 		return node.Config{}, Invalid("--stream-origins", "--stream-origins requires --http-addr")
 	}
 	config := s.config
+	if config.Issuers, err = s.readIssuers(secure); err != nil {
+		return node.Config{}, err
+	}
 	config.TLS, config.Peers, config.Advertise, config.StreamOrigins = *s.tls, peers, advertise, origins
 	config.TrailingLogs = max(config.TrailingLogs, rules.MinTrailingLogs)
 	config.Limits.LogBytes = uint64(s.snapshotBytes)

@@ -11,9 +11,10 @@ import (
 // CallerPath is where the page learns what its user may do. It is no public API.
 const CallerPath = Prefix + "caller.json"
 
-// WriteCaller responds with the name and role of an authenticated caller, and the calls that the role
-// allows. The page only chooses its buttons and links by them: the API authorizes every call.
-func WriteCaller(w http.ResponseWriter, caller *registry.Caller) {
+// WriteCaller responds with the name and role of an authenticated caller, the calls that the role
+// allows, and the names under which the caller answers questions. The page only chooses its buttons
+// and links by them: the API authorizes every call.
+func WriteCaller(w http.ResponseWriter, caller *registry.Caller, answersAs []string) {
 	calls := make(map[string]bool)
 	for _, call := range wire.Calls {
 		calls[call.Name] = call.Allows(caller)
@@ -21,5 +22,5 @@ func WriteCaller(w http.ResponseWriter, caller *registry.Caller) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	// Encode fails only if the caller is gone.
-	_ = json.NewEncoder(w).Encode(map[string]any{"name": caller.Name, "role": caller.Role, "calls": calls})
+	_ = json.NewEncoder(w).Encode(map[string]any{"name": caller.Name, "role": caller.Role, "calls": calls, "answers_as": answersAs})
 }

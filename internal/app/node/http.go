@@ -190,7 +190,7 @@ func (n *Node) serveCaller(w http.ResponseWriter, r *http.Request) {
 		deny(w, err)
 		return
 	}
-	console.WriteCaller(w, caller)
+	console.WriteCaller(w, caller, n.approverNames(r.Context(), caller))
 }
 
 // callerOf authenticates an HTTP request. Without certificates every caller is an operator.
@@ -198,7 +198,7 @@ func (n *Node) callerOf(r *http.Request) (*registry.Caller, error) {
 	if n.certificates == nil {
 		return &registry.Caller{Role: registry.RoleOperator}, nil
 	}
-	return transport.CallerOfHTTP(n.Node, n.certificates, r)
+	return transport.CallerOfHTTP(n, n.certificates, r)
 }
 
 // mayRead authenticates and authorizes an HTTP request.

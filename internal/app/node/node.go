@@ -24,6 +24,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
+	"github.com/holdfast-registry/holdfast/internal/app/oidc"
 	"github.com/holdfast-registry/holdfast/internal/app/timeskip"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
@@ -50,6 +51,8 @@ type Config struct {
 	// TLS names the node's certificate and the cluster's CA. Without them, client traffic is
 	// neither authenticated nor encrypted.
 	TLS certs.Files
+	// Issuers are the identity providers whose ID tokens the node accepts. They need TLS.
+	Issuers []oidc.Issuer
 	// Peers lists the initial members and must be the same on each of them. The node's own entry is
 	// its advertised address. After bootstrap the list is used only for discovery.
 	Peers []Peer
@@ -111,6 +114,8 @@ type Config struct {
 	BreakKit string
 	// TimeSkipping lets tests skip time. It needs a new data directory, and a cluster of one node.
 	TimeSkipping bool
+	// AnswerAs is passed to [cluster.Config].
+	AnswerAs []string
 }
 
 // raftTimeout bounds a Raft RPC. Large snapshot transfers get more time.
@@ -129,6 +134,7 @@ type Node struct {
 	peers        *transport.Peers
 	values       *values.Service
 	skipper      *timeskip.Skipper
+	idTokens     *oidc.Verifier
 	rpc          *raft.NetworkTransport
 	public       *transport.Server
 	internal     *transport.Server
@@ -168,6 +174,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	}
 	n := &Node{config: config, logger: config.Logger.With("node", config.ID), calls: transport.NewMetrics()}
 	n.running, n.beginStop = context.WithCancel(context.Background())
+	n.idTokens = oidc.NewVerifier(n.running, config.Issuers, n.logger)
 	defer func() {
 		if err != nil {
 			n.undoStart()
@@ -223,7 +230,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
 		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: cmp.Or(config.Clock, breakKit(config.BreakKit).clock()),
-		StreamRetention: config.StreamRetention, TimeSkipping: config.TimeSkipping,
+		StreamRetention: config.StreamRetention, TimeSkipping: config.TimeSkipping, AnswerAs: config.AnswerAs,
 	})
 	if err != nil {
 		return nil, err
@@ -330,7 +337,7 @@ var errSkipsTime = registry.Errorf(registry.CodeInvalidArgument, registry.Fields
 func (n *Node) serveRPC() {
 	var callers transport.Callers
 	if n.certificates != nil {
-		callers = n.Node
+		callers = n
 	}
 	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node, n.values, n.skipper, n.config.Limits.StateBytes)
 	n.metrics.MustRegister(jobs.Metrics()...)
@@ -340,7 +347,7 @@ func (n *Node) serveRPC() {
 		Observe: breakKit(n.config.BreakKit).observer(), Jobs: jobs, Values: n.values,
 	})
 	n.internal = transport.NewServer(transport.ServerConfig{
-		Backend: n, Cluster: n.clusterID, Callers: callers, Node: n.Node, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace, Jobs: jobs,
+		Backend: n, Cluster: n.clusterID, Callers: callers, Node: n, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace, Jobs: jobs,
 	})
 	n.setServing(false)
 	n.serving.Go(n.watchHealth)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -35,11 +36,29 @@ const FieldSchema = "prompt.schema"
 // FieldApprovers is the field of the error for approvers that the cluster cannot enforce.
 const FieldApprovers = "prompt.approvers"
 
-// ErrApproversUnsupported is returned when a node of the cluster might ignore the approvers of a question.
-var ErrApproversUnsupported = errors.New("a question with approvers needs storage format 5: upgrade all nodes, and remove --hold-format")
+// fullName matches a [registry.Caller.Name], or the name of a group.
+var fullName = regexp.MustCompile(`^((token|certificate)/.+|session/(token|certificate)/.+/.+|(oidc|group)/[^/]+/.+)$`)
 
-// fullName matches a [registry.Caller.Name].
-var fullName = regexp.MustCompile(`^((token|certificate)/.+|session/(token|certificate)/.+/.+)$`)
+// CheckApprover reports why a name cannot be that of an approver.
+func CheckApprover(name string) error {
+	if rules.ValidateID("approver", name) == nil && fullName.MatchString(name) {
+		return nil
+	}
+	return fmt.Errorf("%q is not the full name of a credential: write oidc/ALIAS/NAME, group/ALIAS/GROUP, token/NAME, certificate/NAME or session/token/CREATOR/NAME",
+		rules.CutText(name, registry.MaxIDBytes))
+}
+
+// CheckFormat reports why a cluster with a storage format could not enforce the prompt's approvers.
+func (p *Prompt) CheckFormat(format uint32) error {
+	needed := uint32(rules.ApproversFormat)
+	if slices.ContainsFunc(p.Approvers, rules.NamesPeople) {
+		needed = rules.PeopleFormat
+	}
+	if format < needed {
+		return fmt.Errorf("a question with these approvers needs storage format %d: upgrade all nodes, and remove --hold-format", needed)
+	}
+	return nil
+}
 
 // Check reports why the prompt cannot be stored. Nothing is cut, because a person must see all of what they
 // approve.
@@ -61,8 +80,8 @@ func (p *Prompt) Check() error {
 		return fmt.Errorf("it has %d approvers: name 1 to %d, or leave the option out", len(p.Approvers), rules.MaxApprovers)
 	}
 	for _, name := range p.Approvers {
-		if rules.ValidateID("approver", name) != nil || !fullName.MatchString(name) {
-			return fmt.Errorf("its approver %q is not the full name of a credential: write token/NAME, certificate/NAME or session/token/CREATOR/NAME", rules.CutText(name, registry.MaxIDBytes))
+		if err := CheckApprover(name); err != nil {
+			return fmt.Errorf("its approver %w", err)
 		}
 	}
 	stored, err := Marshal(&Entry{Prompt: p})

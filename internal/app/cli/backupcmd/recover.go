@@ -110,7 +110,7 @@ type recovered struct {
 	// OldFiles is the directory to which the previous files were moved.
 	OldFiles string `json:"old_files,omitempty"`
 	// VoidTokens are those of the old cluster that the new one does not accept. Tokens that
-	// applications created for sessions are omitted.
+	// applications created for sessions, and those of people, are omitted.
 	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
 	// Values is nil if the state has no large values.
 	Values *valueCheck `json:"values,omitempty"`
@@ -180,7 +180,7 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	}
 	var void []registry.Token
 	if f.backup != "" {
-		void = slices.DeleteFunc(old.Tokens(), func(t registry.Token) bool { return t.Role == registry.RoleSession || t.MadeWith != "" })
+		void = slices.DeleteFunc(old.Tokens(), func(t registry.Token) bool { return t.Role == registry.RoleSession || t.MadeWith != "" || t.Person })
 	}
 	next := cluster.NewCluster{Node: to, FencingFloor: f.fencingFloor, ResetClock: f.resetClock, Hold: f.hold}
 	var clusterID string

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/console"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
 // httpPortOffset is the default distance from a node's port to its HTTP port.
@@ -35,7 +36,7 @@ const readyTimeout = time.Minute
 type devFlags struct {
 	nodes, basePort, httpPort int
 	dataDir                   string
-	streamOrigins             []string
+	streamOrigins, answerAs   []string
 	timeSkipping              bool
 }
 
@@ -53,8 +54,11 @@ directory that is removed on exit. The nodes share its subdirectory "values" for
 values.
 
 With --time-skipping, a single node lets the SDKs' test helpers skip from one timer to the
-next. Its data cannot be used again.`,
-		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400 --http-port 8080\n  holdfast dev --data-dir ./dev-data --log-level info\n  holdfast dev --stream-origins http://localhost:3000",
+next. Its data cannot be used again.
+
+A question with approvers needs verified names, which this cluster lacks. With --answer-as,
+every caller answers under the given names instead, and the first is recorded as the author.`,
+		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400 --http-port 8080\n  holdfast dev --data-dir ./dev-data --log-level info\n  holdfast dev --stream-origins http://localhost:3000\n  holdfast dev --answer-as oidc/corp/ann@example.com --answer-as group/corp/finance",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().IntVar(&f.nodes, "nodes", 3, "`number` of nodes")
@@ -62,6 +66,7 @@ next. Its data cannot be used again.`,
 	cmd.Flags().IntVar(&f.httpPort, "http-port", 0, "HTTP `port` of the first node (default --base-port + 1000)")
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "`directory` to store the data in (default a temporary one)")
 	cmd.Flags().BoolVar(&f.timeSkipping, "time-skipping", false, "let tests skip time, on one node with new data")
+	cmd.Flags().StringArrayVar(&f.answerAs, "answer-as", nil, "answer questions as the approver with this full `name`; repeat it to add groups")
 	origins := cmd.Flags().String("stream-origins", "", config.OriginsUsage)
 	config.FromEnv(cmd.Flags(), "stream-origins")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -86,6 +91,11 @@ func (f *devFlags) check(hasHTTPPort bool) error {
 	}
 	if f.timeSkipping && f.nodes != 1 {
 		return cmdline.Usagef("--nodes", "--time-skipping runs one node, got --nodes %d", f.nodes)
+	}
+	for _, name := range f.answerAs {
+		if err := journal.CheckApprover(name); err != nil {
+			return cmdline.Usagef("--answer-as", "--answer-as %v", err)
+		}
 	}
 	last := 65535 - f.nodes + 1
 	lastBase := last
@@ -191,7 +201,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 		n, err := c.startNode(ctx, node.Config{
 			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
 			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true,
-			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins, TimeSkipping: f.timeSkipping,
+			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins, TimeSkipping: f.timeSkipping, AnswerAs: f.answerAs,
 			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
 		})
 		if err != nil {

@@ -27,6 +27,7 @@ type Server interface {
 	registry.Fences
 	registry.Queue
 	registry.Tokens
+	registry.People
 	registry.Losses
 	registry.Pruning
 	registry.Schedules

@@ -1,0 +1,49 @@
+package rules
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// The limits of people who sign in with an ID token. Spec A27.
+const (
+	// PeopleFormat is the first storage format that has people and their groups.
+	PeopleFormat = 6
+	// PersonTokenMs is the longest that a person's stored token lasts.
+	PersonTokenMs = 15 * 60 * 1000
+	// MaxIDTokenAgeMs is how long an ID token is accepted after it was issued, whenever it expires.
+	MaxIDTokenAgeMs = 7 * 24 * 60 * 60 * 1000
+	// maxPersonBytes is the longest name of a caller that a log entry can hold.
+	maxPersonBytes = 255
+)
+
+// The prefixes of the full names of people and groups, which the issuer's alias follows.
+const (
+	PersonPrefix = "oidc/"
+	GroupPrefix  = "group/"
+)
+
+var personName = regexp.MustCompile(`^oidc/[^/]+/.+$`)
+
+// IsPerson reports whether a caller, which may be nil, has signed in with an ID token.
+func IsPerson(caller *registry.Caller) bool {
+	return caller != nil && strings.HasPrefix(caller.Name, PersonPrefix)
+}
+
+// NamesPeople reports whether a full name is that of a person or a group.
+func NamesPeople(name string) bool {
+	return strings.HasPrefix(name, PersonPrefix) || strings.HasPrefix(name, GroupPrefix)
+}
+
+// ValidatePerson checks the full name of a person.
+func ValidatePerson(name string) error {
+	if err := validateName("person", name, maxPersonBytes); err != nil {
+		return err
+	}
+	if !personName.MatchString(name) {
+		return invalid("person", "%q is not the full name of a person: write oidc/ALIAS/NAME, as `holdfast token list` shows it", name)
+	}
+	return nil
+}
