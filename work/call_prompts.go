@@ -155,11 +155,14 @@ func (a *attempt) probePromptSupport(ctx context.Context, prompt *journal.Prompt
 }
 
 func (a *attempt) probeApprovers(ctx context.Context, prompt *journal.Prompt) (failure, err error) {
+	if leasing.EnforcesApprovers(ctx) {
+		return nil, nil
+	}
 	cluster, ok := a.worker.registry.(interface {
 		ClusterStatus(context.Context) (registry.ClusterStatus, error)
 	})
 	if !ok {
-		return Fail(FailureInvalidStep, errors.New("a question with approvers needs the client of a cluster with TLS: with another registry, ask without approvers")), nil
+		return Fail(FailureInvalidStep, errors.New("a question with approvers needs the client of a cluster with TLS: in a test, call worktest.AnswerAs before submitting the job")), nil
 	}
 	status, err := cluster.ClusterStatus(ctx)
 	if err != nil {

@@ -122,8 +122,9 @@ type Prompt struct {
 	Validate bool
 	// Send is as for [Question].
 	Send func(ctx context.Context, number uint64) error
-	// Approvers, unless nil, has the full names of the 1 to 32 credentials that may answer, such as
-	// "token/finance". It needs a cluster with TLS and storage format 5.
+	// Approvers, unless nil, has the full names of the 1 to 32 people, groups or credentials that may
+	// answer, such as "oidc/corp/ann", "group/corp/finance" or "token/finance". It needs storage format 5,
+	// or 6 for people and groups, and TLS, `holdfast dev --answer-as` or worktest.AnswerAs.
 	Approvers []string
 }
 

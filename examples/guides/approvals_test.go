@@ -83,3 +83,27 @@ func TestApprovals_ApproversNeedTLS(t *testing.T) {
 		}
 	})
 }
+
+func TestApprovals_AMemberApproves(t *testing.T) {
+	setup := func(w *work.Worker) {
+		work.HandleWorkflow(w, "payout", func(ctx context.Context, run *work.Run, _ int) (bool, error) {
+			prompt := work.Prompt{Approvers: []string{"group/corp/finance"}}
+			return work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, prompt).Await(ctx)
+		})
+	}
+	worktest.Run(t, setup, func(t *testing.T, r work.Registry) {
+		// region answer-as
+		worktest.AnswerAs(t, r, "oidc/corp/ann@example.com", "group/corp/finance")
+		job, err := work.Submit(t.Context(), r, "payout", 250)
+		// endregion
+		check(t, err)
+		time.Sleep(time.Minute)
+		for question, err := range work.Questions(t.Context(), r.(registry.Questions), registry.QuestionFilter{}) {
+			check(t, err)
+			check(t, work.Answer(t.Context(), r, job.ID, question.Number, true))
+		}
+		if approved, err := work.Await[bool](t.Context(), r, job.ID); err != nil || !approved {
+			t.Errorf("the job returned %v, %v", approved, err)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/decide"
@@ -71,7 +72,20 @@ type log struct {
 	pruneMs uint64
 	// values has the large values by the IDs of their rows.
 	values sync.Map
+	// answerAs is not guarded by mu, because decisions read it while they hold that.
+	answerAs atomic.Pointer[[]string]
 }
+
+// AnswerAs tells package decide under which names every answer is given.
+func (l *log) AnswerAs() []string {
+	if names := l.answerAs.Load(); names != nil {
+		return *names
+	}
+	return nil
+}
+
+// SetAnswerAs is for worktest, which reaches the log with [decide.Through].
+func (l *log) SetAnswerAs(names []string) { l.answerAs.Store(&names) }
 
 // tick is how often time advances while calls wait, as in a cluster.
 const tick = time.Second

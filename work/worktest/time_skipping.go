@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
 // skippingLog blocks the polls of workers and of [work.Await] while nothing can happen. The fake clock
@@ -39,6 +40,7 @@ func (l *skippingLog) workerContext(ctx context.Context) context.Context {
 	var swept uint64
 	ctx = context.WithValue(ctx, workerKey{}, true)
 	ctx = jobs.WithVerification(ctx, true)
+	ctx = leasing.WithApprovers(ctx, func() bool { return l.Log.(answerer).AnswerAs() != nil })
 	return jobs.WithSweepPause(ctx, func(ctx context.Context) {
 		latest := swept
 		// The delay lets a writer come first, as it would before a poll.

@@ -5,6 +5,7 @@ from pydantic import BaseModel
 from waiting import suspended
 
 from holdfast_sdk import Holdfast, JobFailedError, Run, StepError
+from holdfast_sdk.testing import Cluster
 
 app = Holdfast()
 
@@ -68,3 +69,24 @@ async def payout(run: Run, refund: Refund) -> str:
 async def test_approvers_need_tls() -> None:
     with pytest.raises(JobFailedError, match="TLS"):
         await app.result(await app.submit(payout, Refund(order="17", cents=250)))
+
+
+payouts = Holdfast()
+
+
+@payouts.workflow("payout")
+async def group_payout(run: Run, cents: int) -> bool:
+    approvers = ["group/corp/finance"]
+    return await run.ask("approve", bool, approvers=approvers, timeout=timedelta(days=3))
+
+
+def test_a_member_approves() -> None:
+    # region answer-as
+    ann = ["oidc/corp/ann@example.com", "group/corp/finance"]
+    with Cluster(time_skipping=True, answer_as=ann) as cluster, cluster.worker(payouts):
+        job = payouts.sync.submit(group_payout, 250)
+        # endregion
+        cluster.advance(days=1)
+        for question in payouts.sync.questions(kind="payout"):
+            payouts.sync.answer(question, True)
+        assert payouts.sync.result(job) is True

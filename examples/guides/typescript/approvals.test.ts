@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { Holdfast, StepError } from "holdfast-sdk";
+import { startCluster } from "holdfast-sdk/testing";
 import { work } from "./support.js";
 import { suspended } from "./waiting.js";
 
@@ -64,4 +65,22 @@ test("one refund is approved, and one rejected", async () => {
 test("a cluster without TLS cannot verify approvers", async () => {
   const { id } = await payout.submit(null, { attempts: 1 });
   await assert.rejects(payout.result(id), /TLS/);
+});
+
+test("a member of the group approves", async (t) => {
+  const payouts = new Holdfast();
+  const groupPayout = payouts.workflow("payout", (run) =>
+    run.ask("approve", { schema: Boolean, approvers: ["group/corp/finance"], withinMs: 3 * 24 * 3_600_000 }),
+  );
+  // region answer-as
+  const answerAs = ["oidc/corp/ann@example.com", "group/corp/finance"];
+  const cluster = await startCluster({ timeSkipping: true, answerAs });
+  // endregion
+  t.after(() => cluster.stop());
+  cluster.work(payouts);
+
+  const { id } = await groupPayout.submit(null);
+  await cluster.advance({ days: 1 });
+  for await (const question of payouts.questions({ kind: "payout" })) await payouts.answer(question, true);
+  assert.equal(await groupPayout.result(id), true);
 });

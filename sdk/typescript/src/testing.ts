@@ -4,6 +4,7 @@ import { randomInt } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Holdfast } from "./worker/app.js";
+import { checkApprovers } from "./jobs/prompt.js";
 import { CrashTest, type KillOptions } from "./testing/kills.js";
 import { realProcess } from "./runtime/realm.js";
 import { runReplay } from "./testing/replay-test.js";
@@ -20,6 +21,11 @@ export interface TestClusterOptions {
   binary?: string;
   /** Awaiting a job skips ahead whenever all jobs wait, and {@link TestCluster.advance} works. It needs one node. */
   timeSkipping?: boolean;
+  /**
+   * Questions may have approvers, and every answer is given under these full names: first the person, such as
+   * `oidc/corp/ann`, and then their groups.
+   */
+  answerAs?: readonly string[];
 }
 
 export interface TestCluster {
@@ -60,12 +66,14 @@ const maxPortTries = 5;
 /** Starts a cluster with `holdfast dev` on free loopback ports, and resolves when it has a leader. */
 export async function startCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   const { nodes: count = 1, binary = findBinary() } = options;
+  const answerAs = checkApprovers(options.answerAs, "answerAs") ?? [];
   for (let tries = 1; ; tries++) {
     // Nodes need consecutive ports, so port 0 cannot be used. These are below those of outgoing connections.
     const port = randomInt(20_000, 32_000);
     const nodes = Array.from({ length: count }, (_, i) => `http://127.0.0.1:${port + count + i}`);
     const args = ["dev", `--nodes=${count}`, `--base-port=${port}`, `--http-port=${port + count}`];
     if (options.timeSkipping) args.push("--time-skipping");
+    args.push(...answerAs.map((name) => `--answer-as=${name}`));
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HOLDFAST_")));
     const child = spawn(binary, args, { env, stdio: ["ignore", "pipe", "pipe"] });
     const failure = await ready(child);
@@ -88,7 +96,8 @@ export function runWithKills(
   scenario: (cluster: TestCluster) => unknown,
   options: KillOptions = {},
 ): Promise<void> {
-  return new CrashTest(() => startCluster({ timeSkipping: true }), app, scenario, options).run();
+  const { answerAs, ...rest } = options;
+  return new CrashTest(() => startCluster({ timeSkipping: true, answerAs }), app, scenario, rest).run();
 }
 
 function findBinary(): string {

@@ -76,7 +76,7 @@ class HoldfastRunner:
 
         A tool with `needs_approval` requires an `approval_timeout`. Its call becomes a question,
         and the model is told if the answer is false, or if there is none in that time.
-        `approvers` has the full names of the only credentials that may answer, as in `Run.ask`.
+        `approvers` names the only people, groups or credentials that may answer, as in `Run.ask`.
 
         In a workflow, the async tools that `workflow_tools` names are workflow code instead of
         steps. They do no I/O, but can make durable calls and run other agents.

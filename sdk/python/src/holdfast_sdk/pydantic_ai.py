@@ -209,7 +209,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         With an `approval_timeout`, a tool call that requires approval becomes a question with the
         tool's name and arguments. The model is told if the answer is false, or if there is none in
         that time. Without one, the run ends with `DeferredToolRequests`, as it does outside a job.
-        `approvers` has the full names of the only credentials that may answer, as in `Run.ask`.
+        `approvers` names the only people, groups or credentials that may answer, as in `Run.ask`.
         """
         check_steps(model_steps, tool_steps)
         self._approval = approval_options(approval_timeout, approvers)

@@ -2,6 +2,7 @@
 
 import contextlib
 import contextvars
+import functools
 import hashlib
 import importlib
 import importlib.util
@@ -13,7 +14,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -21,6 +22,7 @@ from typing import Any
 
 from typing_extensions import Self
 
+from ._jobs.prompts import valid_approvers
 from ._runtime import io
 from ._testing import replay_test
 from ._testing.kills import CrashTest
@@ -69,11 +71,18 @@ class Cluster:
     addrs: list[str]
     """The nodes' gRPC addresses, for HOLDFAST_ADDRS."""
 
-    def __init__(self, nodes: int = 1, *, time_skipping: bool = False) -> None:
-        """With `time_skipping`, awaiting a job skips ahead while all jobs wait. See `advance`."""
+    def __init__(
+        self, nodes: int = 1, *, time_skipping: bool = False, answer_as: Sequence[str] | None = None
+    ) -> None:
+        """With `time_skipping`, awaiting a job skips ahead while all jobs wait. See `advance`.
+
+        With `answer_as`, questions may have approvers, and every answer is given under these full
+        names: first the person, such as "oidc/corp/ann", and then their groups.
+        """
         if time_skipping and nodes != 1:
             raise ValueError(f"a cluster that skips time has one node, got {nodes}")
         self._nodes, self._time_skipping = nodes, time_skipping
+        self._answer_as = valid_approvers(answer_as, "answer_as") or []
         self._resources = contextlib.ExitStack()
 
     def __enter__(self) -> Self:
@@ -104,8 +113,10 @@ class Cluster:
         }
         if self._time_skipping:  # older servers do not know the flag
             flags["time-skipping"] = "true"
+        arguments = [f"--{name}={value}" for name, value in flags.items()]
+        arguments += [f"--answer-as={name}" for name in self._answer_as]
         process = subprocess.Popen(
-            [find_binary(), "dev", *(f"--{name}={value}" for name, value in flags.items())],
+            [find_binary(), "dev", *arguments],
             env=_environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -218,7 +229,12 @@ class Cluster:
 
 
 def run_with_kills(
-    app: Holdfast, scenario: Callable[[Cluster], object], *, only: str | None = None, **options: Any
+    app: Holdfast,
+    scenario: Callable[[Cluster], object],
+    *,
+    only: str | None = None,
+    answer_as: Sequence[str] | None = None,
+    **options: Any,
 ) -> None:
     """A crash test, which finds the effects that are repeated or lost when a worker dies.
 
@@ -228,10 +244,12 @@ def run_with_kills(
     resets its fakes, submits jobs, waits for all of them, and asserts on their effects.
 
     Raises AssertionError with the first kill point that fails. Pass that as `only` to run it alone.
-    `options` are those of `Worker`. It blocks, so call it from a test that is not async.
+    `answer_as` is that of `Cluster`, and `options` are those of `Worker`. It blocks, so call it
+    from a test that is not async.
     """
     __tracebackhide__ = True
-    CrashTest(lambda: Cluster(time_skipping=True), app, scenario, options).run(only)
+    new_cluster = functools.partial(Cluster, time_skipping=True, answer_as=answer_as)
+    CrashTest(new_cluster, app, scenario, options).run(only)
 
 
 def _environment() -> dict[str, str]:

@@ -24,14 +24,17 @@ export interface AskOptions {
   jsonSchema?: object;
   /** Makes the cluster reject an answer that does not match the JSON Schema. */
   validate?: boolean;
-  /** Only these credentials may answer: 1 to 32 full names, such as `token/finance`. The cluster needs TLS. */
+  /**
+   * Only these people, groups or credentials may answer: 1 to 32 full names, such as `group/corp/finance`. It needs
+   * TLS or a test cluster with `answerAs`, and storage format 5, or 6 for people and groups.
+   */
   approvers?: readonly string[];
   /** Runs as a step, and passes on the `number` that `Holdfast.answer` takes, for example in a mail. */
   send?: (question: Step & { readonly number: number }) => unknown;
 }
 
 const maxApprovers = 32;
-const fullName = /^(token|certificate|session)\/./;
+const fullName = /^(token|certificate|session|(oidc|group)\/[^/]+)\/./;
 const maxTitleBytes = 1 << 10;
 const maxPayloadBytes = 256 << 10;
 const maxSchemaBytes = 64 << 10;
@@ -55,7 +58,7 @@ export function promptOf(
     if (approvers !== undefined)
       attempt.fail(
         codes.unsupported,
-        `question "${path}" has approvers, which need storage format 5: upgrade the cluster`,
+        `question "${path}" has approvers, which need storage format 5, or 6 for people and groups: upgrade the cluster`,
       );
     if (!given) return undefined;
     const problem = "has a title, payload, jsonSchema or validate, which need storage format 4: upgrade the cluster";
@@ -110,13 +113,14 @@ export function payloadFault(payload: unknown): string | undefined {
 }
 
 /** @internal Returns a copy. An empty list is an error, because the cluster would let anyone answer. */
-export function checkApprovers(names: unknown): string[] | undefined {
+export function checkApprovers(names: unknown, option = "approvers"): string[] | undefined {
   if (names === undefined) return undefined;
   if (!Array.isArray(names) || names.length === 0 || names.length > maxApprovers)
-    throw new TypeError(`approvers must be an array of 1 to ${maxApprovers} names, got ${inspect(names)}`);
+    throw new TypeError(`${option} must be an array of 1 to ${maxApprovers} names, got ${inspect(names)}`);
   return Array.from(names, (name: unknown) => {
     if (typeof name === "string" && fullName.test(name)) return name;
-    throw new TypeError(`the approver ${inspect(name)} needs a full name, such as "token/ann" or "certificate/ann"`);
+    const forms = "oidc/ALIAS/NAME, group/ALIAS/GROUP or token/NAME";
+    throw new TypeError(`the approver ${inspect(name)} needs a full name, such as ${forms}`);
   });
 }
 

@@ -18,7 +18,7 @@ export interface Question {
   jsonSchema?: Record<string, unknown>;
   /** The cluster rejects an answer that does not match `jsonSchema`. */
   validated: boolean;
-  /** If present, only the credentials with these full names may answer. */
+  /** If present, only these people, groups or credentials may answer. */
   approvers?: string[];
 }
 

@@ -8,6 +8,8 @@ import type { WorkerOptions } from "../worker/worker.js";
 import { KillInjector } from "./kill-injector.js";
 
 export interface KillOptions extends Omit<WorkerOptions, "signal" | "exit"> {
+  /** As for `startCluster`. */
+  answerAs?: readonly string[];
   /** Runs only this kill point. */
   only?: string;
   /** How long one run of the scenario may take in real time. The default is 20 seconds. */

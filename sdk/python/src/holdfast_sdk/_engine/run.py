@@ -330,7 +330,7 @@ class Run(BaseRun[NextInput], metaclass=ABCMeta):
 
         The console draws a form from `schema`, which defaults to the JSON Schema of `returns`.
         With `validate`, the cluster rejects an answer that does not match it. With `approvers`,
-        such as ["token/finance"], only those credentials may answer. That needs TLS and format 5.
+        such as ["group/corp/finance"], only they may answer. That needs TLS and format 5 (OIDC: 6).
         """
         attempt, where = self._attempt, self._where
         prompt = Prompt(title, payload, schema, valid_flag("validate", validate), approvers)

@@ -410,7 +410,7 @@ async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
     needs_prompt = is_new or (prompt.approvers is not None and not attempt.journal.done(path))
     if needs_prompt and prompt and not attempt.traced:
         message = f"question {path!r} has a title, payload, schema, validation or approvers"
-        advice = f"upgrade the cluster to storage format {5 if prompt.approvers else 4}"
+        advice = f"upgrade the cluster to storage format {6 if prompt.approvers else 4}"
         attempt.abort(where, codes.UNSUPPORTED, f"{message}: {advice}")
     try:
         payload = encode_payload(prompt.payload)

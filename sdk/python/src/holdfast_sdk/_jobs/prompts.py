@@ -17,7 +17,7 @@ MAX_TITLE_BYTES = 1 << 10
 _MAX_PAYLOAD_BYTES = 256 << 10
 _MAX_SCHEMA_BYTES = 64 << 10
 _MAX_APPROVERS = 32
-_FULL_NAME = re.compile(r"(token|certificate|session)/.+")
+_FULL_NAME = re.compile(r"(token|certificate|session|(oidc|group)/[^/]+)/.+")
 # JSON can have 128 levels, and the journal entry needs two.
 _MAX_DEPTH = 126
 # The keywords of JSON Schema that hold a schema or a list of them, and those that name schemas.
@@ -42,18 +42,18 @@ class Prompt(NamedTuple):
         return bool(self.title or self.validate) or any(each is not None for each in optional)
 
 
-def valid_approvers(names: object) -> list[str] | None:
+def valid_approvers(names: object, option: str = "approvers") -> list[str] | None:
     """Returns a copy, or raises TypeError or ValueError. Only None lets any caller answer."""
     if names is None:
         return None
     if isinstance(names, str) or not isinstance(names, Sequence):
-        raise TypeError(f'approvers must be a list such as ["token/finance"], not {names!r}')
+        raise TypeError(f'{option} must be a list such as ["token/finance"], not {names!r}')
     if not 1 <= len(names) <= _MAX_APPROVERS:
-        raise ValueError(f"approvers has {len(names)} names, and needs 1 to {_MAX_APPROVERS}")
+        raise ValueError(f"{option} has {len(names)} names, and needs 1 to {_MAX_APPROVERS}")
     for name in names:
         if not isinstance(name, str) or not _FULL_NAME.fullmatch(name):
-            advice = "use a credential's full name, such as token/finance or certificate/alice"
-            raise ValueError(f"approvers has {name!r}: {advice}")
+            advice = "use a full name, such as oidc/ALIAS/NAME, group/ALIAS/GROUP or token/NAME"
+            raise ValueError(f"{option} has {name!r}: {advice}")
     return list(names)
 
 

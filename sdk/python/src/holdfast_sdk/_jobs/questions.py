@@ -39,7 +39,7 @@ class OpenQuestion:
     validated: bool
     """An answer that does not match the schema is rejected."""
     approvers: Sequence[str] = ()
-    """Unless it is empty, only the credentials with these full names may answer."""
+    """Unless it is empty, only these people, groups or credentials may answer."""
 
 
 def question_filter(
