@@ -110,16 +110,20 @@ stage-buf() {
 	provide BUF "$scratch/buf/node_modules/.bin/buf"
 }
 
-# The console's tests run axe-core in the browser. It is installed outside the checkout, which other tests walk.
-stage-axe() {
-	if [ -n "${HOLDFAST_TEST_AXE:-}" ]; then return; fi
+stage-oauth2-proxy() { from_conda_forge HOLDFAST_TEST_OAUTH2_PROXY oauth2-proxy oauth2-proxy=7.15; }
+
+# The console's tests run axe-core in the browser, and sign in at oidc-provider. Both are installed
+# outside the checkout, which other tests walk.
+stage-console-npm() {
+	if [ -n "${HOLDFAST_TEST_AXE:-}" ] && [ -n "${HOLDFAST_TEST_OIDC_PROVIDER:-}" ]; then return; fi
 	if command -v npm; then
-		mkdir "$scratch/axe"
-		cp internal/app/console/package{,-lock}.json "$scratch/axe"
-		cd "$scratch/axe"
+		mkdir "$scratch/console-npm"
+		cp internal/app/console/package{,-lock}.json "$scratch/console-npm"
+		cd "$scratch/console-npm"
 		retry npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
-		provide HOLDFAST_TEST_AXE "$scratch/axe/node_modules/axe-core/axe.min.js"
+		provide HOLDFAST_TEST_AXE "${HOLDFAST_TEST_AXE:-$PWD/node_modules/axe-core/axe.min.js}"
+		provide HOLDFAST_TEST_OIDC_PROVIDER "${HOLDFAST_TEST_OIDC_PROVIDER:-$PWD/node_modules/oidc-provider}"
 	else
-		cannot_install "npm, or axe-core with the path of axe.min.js in HOLDFAST_TEST_AXE"
+		cannot_install "npm, or the path of axe.min.js in HOLDFAST_TEST_AXE and that of oidc-provider in HOLDFAST_TEST_OIDC_PROVIDER"
 	fi
 }

@@ -132,7 +132,7 @@ func (b *browser) paste() {
 // click clicks the first thing with this text or label, once it is there.
 func (b *browser) click(text string) {
 	b.t.Helper()
-	found := fmt.Sprintf(`[...document.querySelectorAll('dialog button, dialog label, main button, a, footer button')].find((e) => [e.textContent.trim(), e.ariaLabel].includes(%q) && e.offsetParent && !e.disabled)`, text)
+	found := fmt.Sprintf(`[...document.querySelectorAll('dialog button, dialog label, main button, #notice button, a, footer button')].find((e) => [e.textContent.trim(), e.ariaLabel].includes(%q) && e.offsetParent && !e.disabled)`, text)
 	b.await("there is "+text, "Boolean("+found+")")
 	b.do("click "+text, chromedp.Evaluate[chromedp.Void]("void "+found+".click()"))
 }

@@ -385,10 +385,9 @@ func testBroken(t *testing.T, s *site, b *browser) {
 	b.see("the bank refused the card", "may be stale")
 }
 
-// startTLSSite starts a node with certificates. Its client is the operator ann.
-func startTLSSite(t *testing.T) *site {
+// newAuthority returns a function that issues certificates for 127.0.0.1.
+func newAuthority(t *testing.T) func(name, role string) certs.Files {
 	t.Helper()
-	prereqtest.Chromium(t)
 	authority, err := certs.NewAuthority()
 	if err != nil {
 		t.Fatal(err)
@@ -398,7 +397,7 @@ func startTLSSite(t *testing.T) *site {
 	if err := authority.Pair().Create(file("ca"), file("ca-key")); err != nil {
 		t.Fatal(err)
 	}
-	issue := func(name, role string) certs.Files {
+	return func(name, role string) certs.Files {
 		files := certs.Files{CA: file("ca"), Cert: file(name), Key: file(name + "-key")}
 		pair, err := authority.Issue(certs.Subject{Name: name, Role: role}, []string{"127.0.0.1"}, 365*24*time.Hour)
 		if err == nil {
@@ -409,7 +408,19 @@ func startTLSSite(t *testing.T) *site {
 		}
 		return files
 	}
-	cluster := nodetest.Start(t, 1, func(c *node.Config) { c.HTTPAddr, c.TLS = "127.0.0.1:0", issue(c.ID, certs.RoleNode) })
+}
+
+// startTLSSite starts a node with certificates. Its client is the operator ann.
+func startTLSSite(t *testing.T, configure ...func(*node.Config)) *site {
+	t.Helper()
+	prereqtest.Chromium(t)
+	issue := newAuthority(t)
+	cluster := nodetest.Start(t, 1, func(c *node.Config) {
+		c.HTTPAddr, c.TLS = "127.0.0.1:0", issue(c.ID, certs.RoleNode)
+		for _, change := range configure {
+			change(c)
+		}
+	})
 	operator, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience), client.WithTLS(client.TLSFiles(issue("ann", certs.RoleOperator))))
 	if err != nil {
 		t.Fatal(err)

@@ -24,19 +24,22 @@ var prerequisites = map[string]struct {
 	usedBy string   // a pattern of the test code that needs the prerequisite
 	hide   []string // a command that runs its arguments without the prerequisite
 }{
-	"axe-core":   {`^func TestLogIn\(`, []string{"env", "HOLDFAST_TEST_AXE=/nonexistent"}},
-	"bash":       {`Binary\(t, "bash"`, []string{".ci/hide", "bash"}},
-	"Chromium":   {`prereqtest\.Chromium|FindBrowser`, []string{".ci/hide", "*chrom*"}},
-	"git":        {`releasetest\.|ErrNoHistory`, []string{".ci/hide", "git"}},
-	"Helm":       {`"HELM"`, []string{"env", "HELM=", ".ci/hide", "helm"}},
-	"ip":         {`"ip"\)`, []string{".ci/hide", "ip"}},
-	"make":       {`Binary\(t, "make"`, []string{".ci/hide", "make"}},
-	"PgBouncer":  {`\.Pooled\(`, []string{".ci/hide", "pgbouncer"}},
-	"PostgreSQL": {`pgtest\.Start`, []string{".ci/hide", "postgres"}},
-	"Prometheus": {`Binary\(t, "prom`, []string{".ci/hide", "prometheus|promtool"}},
-	"Python":     {`(Binary\(t, |Command\()"python3"`, []string{".ci/hide", "python*"}},
-	"root":       {`prereqtest\.Root|Geteuid\(\) != 0|Missing\(t, reason\)`, []string{"unshare", "--user"}},
-	"SeaweedFS":  {`s3test\.Start`, []string{"env", "HOLDFAST_TEST_WEED=", ".ci/hide", "weed"}},
+	"axe-core":      {`^func TestLogIn\(`, []string{"env", "HOLDFAST_TEST_AXE=/nonexistent"}},
+	"bash":          {`Binary\(t, "bash"`, []string{".ci/hide", "bash"}},
+	"Chromium":      {`prereqtest\.Chromium|FindBrowser`, []string{".ci/hide", "*chrom*"}},
+	"git":           {`releasetest\.|ErrNoHistory`, []string{".ci/hide", "git"}},
+	"Helm":          {`"HELM"`, []string{"env", "HELM=", ".ci/hide", "helm"}},
+	"ip":            {`"ip"\)`, []string{".ci/hide", "ip"}},
+	"make":          {`Binary\(t, "make"`, []string{".ci/hide", "make"}},
+	"Node.js":       {`Binary\(t, .*"NEWEST_NODE"`, []string{"env", "NEWEST_NODE=", ".ci/hide", "node"}},
+	"oauth2-proxy":  {`Binary\(t, .*"oauth2-proxy"`, []string{"env", "HOLDFAST_TEST_OAUTH2_PROXY=", ".ci/hide", "oauth2-proxy"}},
+	"oidc-provider": {`Getenv\("HOLDFAST_TEST_OIDC_PROVIDER"`, []string{"env", "HOLDFAST_TEST_OIDC_PROVIDER=/nonexistent"}},
+	"PgBouncer":     {`\.Pooled\(`, []string{".ci/hide", "pgbouncer"}},
+	"PostgreSQL":    {`pgtest\.Start`, []string{".ci/hide", "postgres"}},
+	"Prometheus":    {`Binary\(t, "prom`, []string{".ci/hide", "prometheus|promtool"}},
+	"Python":        {`(Binary\(t, |Command\()"python3"`, []string{".ci/hide", "python*"}},
+	"root":          {`prereqtest\.Root|Geteuid\(\) != 0|Missing\(t, reason\)`, []string{"unshare", "--user"}},
+	"SeaweedFS":     {`s3test\.Start`, []string{"env", "HOLDFAST_TEST_WEED=", ".ci/hide", "weed"}},
 }
 
 // With everything hidden at once, as in the gate, the first missing program masks the next: a test

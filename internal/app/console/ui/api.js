@@ -12,7 +12,7 @@ export const token = {
 }
 
 // CallError is a refusal of the API: see docs/reference/errors.md. Its code is Unreachable if
-// there was no answer.
+// there was no answer, and SessionEnded if the user must sign in at a proxy again.
 export class CallError extends Error {
   constructor(code, message) {
     super(message)
@@ -41,13 +41,39 @@ async function bodyOf(response, method) {
   }
 }
 
+// errorOf returns the API's error in a response. A proxy has no such body, and caller.json has plain text.
+async function errorOf(response) {
+  const text = await response.text().catch(unreachable)
+  if (response.status === 403 && response.headers.get('Content-Type')?.startsWith('text/plain')) {
+    return { code: 'PermissionDenied', message: text.trim() }
+  }
+  try {
+    return parse(text)
+  } catch {
+    return [502, 504].includes(response.status) ? unreachable() : null
+  }
+}
+
+// checkSession throws if a proxy wants a sign-in, or if the node rejects the ID token that the proxy has added.
+function checkSession(response, error) {
+  const rejected = error?.code === 'Unauthenticated' && /ID token|^invalid token/.test(error.message)
+  if (!rejected && response.type !== 'opaqueredirect' && (response.status !== 401 || error?.code)) return
+  const ended = new CallError('SessionEnded', `Your session has ended.${rejected ? ` ${sentence(error.message)}` : ''}`)
+  // oauth2-proxy sets this header while it takes the session for valid. A reload would then change nothing.
+  if (response.headers.has('GAP-Auth')) ended.signIn = `/oauth2/start?rd=${encodeURIComponent(location.pathname + location.search)}`
+  throw ended
+}
+
 // request returns a successful response with its body unread. options are those of fetch.
 export async function request(method, options, accept = 'large-values, view') {
   const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': accept }
-  if (token.get()) headers.Authorization = `Bearer ${token.get()}`
-  const response = await fetch(address(method), { headers, ...options }).catch(unreachable)
+  const secret = token.get()
+  if (secret) headers.Authorization = `Bearer ${secret}`
+  // Following a redirect to an identity provider would fail just as an unreachable node does.
+  const response = await fetch(address(method), { headers, redirect: secret ? 'follow' : 'manual', ...options }).catch(unreachable)
   if (response.ok) return response
-  const error = await bodyOf(response, method)
+  const error = await errorOf(response)
+  if (!secret) checkSession(response, error)
   // A node of 0.3.0 does not split the header at commas, and a browser cannot send it twice.
   if (error?.code === 'Unsupported' && accept !== 'large-values') return request(method, options, 'large-values')
   throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`))

@@ -1,10 +1,10 @@
 // Which page is shown, keeping it fresh, and the keys.
 
 import { forget, isStale, token } from './api.js'
-import { identify, mayOpen } from './caller.js'
+import { identify, identity, mayOpen } from './caller.js'
 import { field, focusPage, h, narrow, showDialog, update } from './dom.js'
 import { processAddress } from './links.js'
-import { fromField, visible } from './text.js'
+import { fromField, spaced, visible } from './text.js'
 
 let pages
 const main = document.getElementById('main')
@@ -69,6 +69,11 @@ function updateHeader() {
   }
 }
 
+function showIdentity() {
+  const { label, names } = identity()
+  update(document.getElementById('who'), names.map((name, i) => [i > 0 ? ', ' : label, h('bdi', {}, spaced(name))]))
+}
+
 // announce tells a screen reader of a change that others see.
 export const announce = (text) => document.getElementById('spoken').replaceChildren(h('span', {}, text))
 
@@ -76,13 +81,17 @@ export const announce = (text) => document.getElementById('spoken').replaceChild
 export async function refresh() {
   clearTimeout(timer)
   const asked = ++loads
-  await identify()
+  const denied = await identify()
   if (asked !== loads) return
   updateHeader()
   const { page, params } = here()
   const began = performance.now()
   let data
   try {
+    if (denied) {
+      known = false
+      throw Object.assign(denied, { heading: 'Access denied.' })
+    }
     data = await page.load(params)
     if (asked !== loads) return
     update(main, page.show(data, params))
@@ -95,6 +104,7 @@ export async function refresh() {
   document.title = visible(`${page.title(params)} · Holdfast`)
   main.removeAttribute('aria-busy')
   document.getElementById('leave').hidden = !token.get()
+  showIdentity()
   clearTimeout(timer)
   if (!document.hidden && !main.querySelector('#login')) {
     // What takes the cluster long is asked for less often, but one slow answer does not stop the page for minutes.
@@ -107,10 +117,14 @@ const say = (text) => update(notice, text)
 
 function failed(error) {
   if (error.code === 'Unauthenticated') return login(error)
+  if (error.code === 'SessionEnded') {
+    error.heading = 'Sign-in required.'
+    error.advice = h('button', { type: 'button', onclick: () => error.signIn ? location.assign(error.signIn) : location.reload() }, 'Sign in again')
+  }
   // What was known is worth more than an empty page.
   if (known) return say([`${error.message} Showing the last data received.`, error.advice && [' ', error.advice]])
   say('')
-  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Job'} not found.` : 'The request failed.')),
+  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Job'} not found.` : error.heading ?? 'The request failed.')),
     h('p', {}, error.code === 'Unsupported' ? 'This page is unavailable until all nodes are upgraded.' : error.message),
     error.advice && h('p', {}, error.advice)))
 }

@@ -55,7 +55,7 @@ export const firstFew = (words, total = words.length) => list(total > 5 ? [...wo
 
 // sentence begins with a capital, unless that is a name such as n1, and ends with a
 // full stop.
-export const sentence = (text) => text && (/^\w*\d/.test(text) ? text[0] : text[0].toUpperCase()) + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.')
+export const sentence = (text) => text && (/^\w*\d|^oidc\//.test(text) ? text[0] : text[0].toUpperCase()) + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.')
 
 // reason leaves of an error that went through many hands what happened first.
 export const reason = (text) => text.replace(/ask node .*: ([^:"]+)"?$/, '$1')
