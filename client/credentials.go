@@ -112,8 +112,8 @@ func (t nodeTLS) ClientHandshake(ctx context.Context, authority string, conn net
 func (t nodeTLS) Clone() credentials.TransportCredentials { return t }
 
 const (
-	// maxTokenBytes is far above the size of a real token.
-	maxTokenBytes = 4096
+	// maxTokenBytes fits an ID token with many groups, within a node's limit on headers.
+	maxTokenBytes = 48 << 10
 	// tokenInterval is the minimum time between two reads of a token file whose token is accepted.
 	tokenInterval = time.Second
 )

@@ -216,3 +216,8 @@ def test_a_token_is_never_sent_in_plaintext_or_quoted(cluster, secured):
     with pytest.raises(ValueError, match="must be only the secret") as malformed:
         Holdfast(secured[0], token="token hunter2").sync.get("job")
     assert "hunter2" not in str(malformed.value)
+
+
+def test_a_token_may_be_as_long_as_an_id_token_with_many_groups():
+    id_token = f"a.{'b' * 20_000}.c"
+    assert _credentials._checked_token(id_token, "the token") == id_token

@@ -205,6 +205,11 @@ test("a call that began with a replaced token is repeated", async () => {
   await assert.rejects(app.get("missing"), { code: "NotFound" });
 });
 
+test("an ID token with many groups reaches the node", async () => {
+  const app = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: `a.${"b".repeat(20_000)}.c` });
+  await assert.rejects(app.get("any"), /lacks --oidc-config/);
+});
+
 test("a token is neither sent in plaintext nor quoted in an error", async () => {
   await assert.rejects(connect({ HOLDFAST_TOKEN: "secret" }).get("any"), /must start with https/);
   const quoted = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: '"hunter2"' });

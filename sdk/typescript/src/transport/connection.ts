@@ -101,7 +101,7 @@ export function tlsSource({ tls }: Connection, logger: Logger): Source<SecureCon
 /** A node would report a malformed token only as expired or revoked. The error never quotes the secret. */
 function checkToken(text: string): string {
   const token = text.trim();
-  if (/^[!-~]{1,4096}$/.test(token) && !/^\$|["']/.test(token)) return token;
+  if (/^[!-~]{1,49152}$/.test(token) && !/^\$|["']/.test(token)) return token;
   throw new TypeError("the token is malformed: give only the secret that `holdfast token create` printed");
 }
 

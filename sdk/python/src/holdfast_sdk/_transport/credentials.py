@@ -67,6 +67,6 @@ class Credentials:
 def _checked_token(text: str, source: str) -> str:
     """A node would only report a malformed token as expired. The error never quotes the secret."""
     token = text.strip()
-    if not re.fullmatch(r"[!-~]{1,4096}", token) or re.search(r"^\$|[\"']", token):
+    if not re.fullmatch(r"[!-~]{1,49152}", token) or re.search(r"^\$|[\"']", token):
         raise ValueError(f"{source} must be only the secret that `holdfast token create` printed")
     return token
