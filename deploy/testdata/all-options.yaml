@@ -14,6 +14,9 @@ archiver: {enabled: true, args: [--keep=2160h]}
 outboxes:
   shop: {databaseSecret: shop-database}
   billing: {databaseSecret: billing-database, replicas: 0, stepGrace: 96h, args: [--log-level=debug]}
+oidc:
+  issuers:
+    - {alias: corp, url: "https://login.example.com", audience: holdfast, rules: [{subject: "0012", role: operator}]}
 clientService: {enabled: true}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 networkPolicy:

@@ -81,6 +81,10 @@ relay:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
+# The identity providers with which people sign in, as in docs/operations/sign-in.md.
+oidc:
+  issuers: []
+
 # The Service holdfast-client, which leads to any ready node.
 clientService:
   enabled: false

@@ -42,6 +42,28 @@ func renderChart(t *testing.T, settings string) (manifest, stderr string) {
 	return string(output), problems.String()
 }
 
+func TestChart_IssuersReachTheNodes(t *testing.T) {
+	const pod = "StatefulSet/holdfast.spec.template."
+	manifest, _ := renderChart(t, "enabled=true")
+	got := parseManifest(t, manifest)
+	if file := fmt.Sprint(got["ConfigMap/holdfast-oidc.data.oidc.yaml"]); !strings.HasPrefix(file, "issuers:\n") || !strings.Contains(file, `subject: "0012"`) {
+		t.Errorf("the file is %q", file)
+	}
+	container := pod + "spec.containers.holdfast."
+	if got[container+"env.HOLDFAST_OIDC_CONFIG.value"] != fmt.Sprint(got[container+"volumeMounts.oidc.mountPath"], "/oidc.yaml") || got[pod+"spec.volumes.oidc.configMap.name"] != "holdfast-oidc" {
+		t.Errorf("the nodes do not get the file:\n%s", manifest)
+	}
+	issuers := `oidc.issuers=[{"alias":"corp","url":"https://login.example.com","audience":"holdfast","rules":[{"subject":%s,"role":"observer"}]}]`
+	changed, _ := renderChart(t, fmt.Sprintf(issuers, `"12"`))
+	if checksum := pod + "metadata.annotations.checksum/oidc"; parseManifest(t, changed)[checksum] == got[checksum] {
+		t.Error("other rules do not replace the pods")
+	}
+	// Helm would round a long number.
+	if _, stderr := renderChart(t, fmt.Sprintf(issuers, "12")); !strings.Contains(stderr, "subject") {
+		t.Errorf("a number as the subject: %q", stderr)
+	}
+}
+
 func TestChart_OptionsFitTogether(t *testing.T) {
 	manifest, stderr := renderChart(t, "networkPolicy.clients=[],enabled=true")
 	if manifest == "" {

@@ -48,6 +48,10 @@ spec:
   template:
     metadata:
       labels: {app: holdfast}
+      {{- if .Values.oidc.issuers }}
+      # Nodes read the issuers at startup, so a change must replace the pods.
+      annotations: {checksum/oidc: {{ toJson .Values.oidc | sha256sum | quote }}}
+      {{- end }}
     spec:
       # A graceful shutdown transfers leadership and takes up to 15 seconds.
       terminationGracePeriodSeconds: 30
@@ -101,6 +105,9 @@ spec:
             # For inputs and results over 1 MiB: see docs/operations/value-store.md.
             # - {name: HOLDFAST_VALUE_STORE, value: "s3://acme-holdfast/values?region=eu-west-1"}
             {{- end }}
+            {{- if .Values.oidc.issuers }}
+            - {name: HOLDFAST_OIDC_CONFIG, value: /oidc/oidc.yaml}
+            {{- end }}
             {{- range .Values.nodes.env }}
             - {{ toJson . }}
             {{- end }}
@@ -132,12 +139,19 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs, readOnly: true}
+            {{- if .Values.oidc.issuers }}
+            - {name: oidc, mountPath: /oidc, readOnly: true}
+            {{- end }}
             {{- if .Values.valueStore.claim }}
             - {name: values, mountPath: /values}
             {{- end }}
       volumes:
         - name: certs
           secret: {secretName: holdfast-nodes, defaultMode: 0440}
+        {{- if .Values.oidc.issuers }}
+        - name: oidc
+          configMap: {name: holdfast-oidc}
+        {{- end }}
         {{- with .Values.valueStore.claim }}
         - name: values
           persistentVolumeClaim: {claimName: {{ quote . }}}
