@@ -36,10 +36,12 @@ func rejectPerson(ctx context.Context, action, advice string) error {
 	return denied(caller, registry.Fields{}, "%s while signed in with an ID token: %s", action, advice)
 }
 
-// answerAsOf returns the names as which a log for development or tests lets every caller answer.
-func answerAsOf(log Log) func() []string {
-	if source, ok := log.(interface{ AnswerAs() []string }); ok {
-		return source.AnswerAs
+// namingLog is a [Log] for development or tests that lets every caller answer under some full names.
+type namingLog interface{ AnswerAs() []string }
+
+func (r *Registry) answerAs() []string {
+	if r.naming == nil {
+		return nil
 	}
-	return func() []string { return nil }
+	return r.naming.AnswerAs()
 }

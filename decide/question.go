@@ -129,7 +129,7 @@ func (r *Registry) checkEnforceable(ctx context.Context, machine *fsm.Machine, p
 		return registry.Errorf(registry.CodeUnsupported, fields, "%v", unsupported)
 	case registry.OptionsFrom(ctx).Caller == nil && len(r.answerAs()) == 0:
 		return registry.Errorf(registry.CodeInvalidArgument, fields,
-			"a cluster without TLS verifies no name, so no approver could answer: enable TLS, or for development and tests use `holdfast dev --answer-as`")
+			"a cluster without TLS verifies no name, so no approver could answer: enable TLS, or use `holdfast dev --answer-as`, or the option answer_as or answerAs of a test cluster")
 	}
 	return nil
 }

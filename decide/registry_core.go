@@ -55,8 +55,8 @@ type Registry struct {
 	// clock is nil if the log does not run schedules.
 	clock Clock
 	zones *timeZones
-	// answerAs returns nil, except in a cluster for development or tests.
-	answerAs func() []string
+	// naming is nil if the log gives no names to answers.
+	naming namingLog
 	// work and template are shared by the operations of a batch, and nil outside of one.
 	work     *rules.Work
 	template *template
@@ -77,9 +77,10 @@ var (
 // be safe for concurrent use and never fail.
 func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Registry {
 	clock, _ := log.(Clock)
+	naming, _ := log.(namingLog)
 	return &Registry{
 		log: log, clock: clock, zones: zonesOf(log), tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard),
-		repairs: make(chan struct{}, maxRepairs), repairing: newRepairLock(), answerAs: answerAsOf(log),
+		repairs: make(chan struct{}, maxRepairs), repairing: newRepairLock(), naming: naming,
 	}
 }
 

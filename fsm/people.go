@@ -82,7 +82,7 @@ func (s *state) checkIDToken(t *token, nowMs uint64) *registry.Error {
 	var why string
 	switch {
 	case revocation.Blocked:
-		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s is blocked: ask an operator to run `holdfast person unblock`", t.Name)
+		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s is blocked: ask an operator to lift that with `holdfast person unblock NAME`", t.Name)
 	case t.EndsAtMs <= nowMs:
 		why = "has expired"
 	case tooOld(t.IssuedAtMs, nowMs):

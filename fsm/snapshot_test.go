@@ -94,6 +94,8 @@ func (r *rig) golden(c Command) {
 		body.Word = r.position().Word
 	case *CreateToken:
 		body.Token.ID = tokenID(body.Token.Hash)
+	case *SignIn:
+		body.Token.ID = tokenID(body.Token.Hash)
 	case *SkipTime: // a leader skips at most 100 years
 		body.MaxMs = dayMs
 	}
@@ -228,6 +230,8 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 	reruns := newRig(t)
 	reruns.must(&RaiseFormat{Format: 6})
 	reruns.must(&StartBulk{Spec: registry.BulkSpec{Action: registry.BulkContinue, Rerun: &registry.Rerun{Names: []string{"pay *"}}}})
+	reruns.must(signIn("ID token", ann, reruns.stamp))
+	reruns.must(&RevokePerson{Person: bob, Block: true})
 	m = restored(t, goldenFile(t, 6, goldenSnapshot, write(t, reruns.m.Snapshot())))
 	want(t, "hash of the restored state of format 6", hashOfSnapshot(t, m.Snapshot()), reruns.hash())
 }

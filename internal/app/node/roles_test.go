@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -44,7 +45,7 @@ const allowedRoles = `
 	WatchEvents:oaksvu WatchChanges:oa
 
 	ClusterStatus:oakvumrbp TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss:
-	SetLogLevel: Diagnose: SaveBackup:b CreateToken:ak RevokeToken: ListTokens:`
+	SetLogLevel: Diagnose: SaveBackup:b CreateToken:ak RevokeToken: ListTokens: RevokePerson: UnblockPerson: ListRevocations:`
 
 // publicCalls returns the calls of all services but the peers' and the pipeline, which carries the others.
 func publicCalls() (calls []protoreflect.MethodDescriptor) {
@@ -99,7 +100,7 @@ func (s *secured) tokens(t *testing.T) func(role registry.Role, kinds ...string)
 func TestEveryRoleOnEveryCall(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	s, ctx := startSecured(t, 1), t.Context()
+	s, ctx := startCompany(t, 1, fsm.NewestFormat), t.Context()
 	anonymous, token := s.raw(t, 0), s.tokens(t)
 	worker := s.dial(t, 0, s.with(t, "worker", certs.RoleApp))
 	newStreamer(t, worker, "job")
@@ -126,6 +127,15 @@ func TestEveryRoleOnEveryCall(t *testing.T) {
 		"an archiver's certificate": {s.certified(t, certs.RoleArchiver), "r"},
 		"a backup's certificate":    {s.certified(t, certs.RoleBackup), "b"},
 		"an operator's token":       {anonymous.With(token(registry.RoleOperator)), operator},
+	}
+	callers["an invalid ID token"] = caller{anonymous.With(s.issuer.Sign(claims{"aud": "other"})), unknown}
+	for group, role := range map[string]string{
+		"operator": operator, "observer": "o", "app": "a", "mail-app": "k", "mail-observer": "v", "submitter": "u", "monitor": "m",
+		"archiver": "r", "backup": "b", "approver": "p",
+	} {
+		idToken := s.idToken(group+"-person", group)
+		nodetest.Eventually(t, "a person signs in", func() error { return anonymous.With(idToken).HTTP(ctx, "DurabilityTier", []byte("{}")) })
+		callers["a person in the group "+group] = caller{anonymous.With(idToken), role}
 	}
 	node := s.issue(t, "the-node", certs.RoleNode)
 	rows := make(map[string]string)

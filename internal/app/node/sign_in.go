@@ -20,10 +20,13 @@ const (
 )
 
 // TokenOfPerson returns the token for an ID token, which the leader first stores or renews if needed.
-// stored is the present one, or nil. The result is nil if the node does not take the secret for an ID token.
+// stored is the present one, or nil. The result is nil if the secret is no ID token.
 func (n *Node) TokenOfPerson(ctx context.Context, secret string, stored *registry.Token) (*registry.Token, error) {
-	if len(n.config.Issuers) == 0 || !oidc.IsIDToken(secret) || stored != nil && !n.dueForRenewal(stored) {
+	if !oidc.IsIDToken(secret) || stored != nil && (len(n.config.Issuers) == 0 || !n.dueForRenewal(stored)) {
 		return stored, nil
+	}
+	if len(n.config.Issuers) == 0 {
+		return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: node %s accepts no ID tokens, because it lacks --oidc-config", n.config.ID)
 	}
 	err := n.signInAtLeader(ctx, secret)
 	switch code := registry.CodeOf(err); {
@@ -34,13 +37,17 @@ func (n *Node) TokenOfPerson(ctx context.Context, secret string, stored *registr
 	case stored != nil:
 		return stored, nil
 	case code == registry.CodeUnsupported:
-		return nil, registry.Errorf(code, registry.Fields{},
-			"signing in with an ID token needs storage format %d, and --oidc-config on every node: upgrade all nodes, and remove --hold-format", rules.PeopleFormat)
+		return nil, errSignInUnsupported() // an older leader only says that it lacks the method
 	case code == registry.CodeOverloaded:
 		return nil, err
 	}
 	// Even if the outcome of the sign-in is unknown, the caller's own request has not been applied.
 	return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "cannot verify the ID token right now: %v", err)
+}
+
+func errSignInUnsupported() error {
+	return registry.Errorf(registry.CodeUnsupported, registry.Fields{},
+		"signing in with an ID token needs storage format %d, and --oidc-config on every node: upgrade all nodes, and remove --hold-format", rules.PeopleFormat)
 }
 
 // dueForRenewal reports whether a person's token ends soon, and before its ID token does.
@@ -70,7 +77,7 @@ func (n *Node) SignIn(ctx context.Context, idToken string) error {
 		return err
 	}
 	if format < rules.PeopleFormat || len(n.config.Issuers) == 0 {
-		return registry.ErrUnsupported
+		return errSignInUnsupported()
 	}
 	person, err := n.idTokens.Verify(ctx, idToken, time.UnixMilli(int64(n.NowMs())))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,15 +38,22 @@ type keyCache struct {
 	running context.Context
 
 	mu      sync.Mutex
-	keys    *gooidc.StaticKeySet
+	keys    *keySet
 	expires time.Time
 	last    *fetch
 }
 
-// fetch is one attempt to get the keys. err may be read once done is closed.
+// keySet is what one fetch has found.
+type keySet struct {
+	gooidc.StaticKeySet
+	ids []string
+}
+
+// fetch is one attempt to get the keys. keys and err may be read once done is closed.
 type fetch struct {
 	began time.Time
 	done  chan struct{}
+	keys  *keySet
 	err   error
 }
 
@@ -55,22 +63,24 @@ func newKeyCache(ctx context.Context, issuer *Issuer, logger *slog.Logger) *keyC
 }
 
 // keysFor returns current keys that verify the signature of an ID token.
-func (c *keyCache) keysFor(ctx context.Context, idToken string) (gooidc.KeySet, error) {
+func (c *keyCache) keysFor(ctx context.Context, idToken, keyID string) (gooidc.KeySet, error) {
 	if keys := c.verifying(ctx, idToken); keys != nil {
 		return keys, nil
 	}
 	// The issuer may have a new key.
+	began := time.Now()
 	last := c.refresh()
 	select {
 	case <-last.done:
 	case <-time.After(fetchWait):
 		return nil, c.unavailable(time.Second)
 	}
-	if last.err != nil {
-		return nil, c.unavailable(fetchInterval - time.Since(last.began))
-	}
 	if keys := c.verifying(ctx, idToken); keys != nil {
 		return keys, nil
+	}
+	// A client gives up after Unauthenticated, so an earlier fetch must not rule out a key that it lacks.
+	if last.err != nil || last.began.Before(began) && keyID != "" && !slices.Contains(last.keys.ids, keyID) {
+		return nil, c.unavailable(fetchInterval - time.Since(last.began))
 	}
 	return nil, invalid(errors.New("no key of its issuer verifies its signature"))
 }
@@ -92,7 +102,7 @@ func (c *keyCache) verifying(ctx context.Context, idToken string) gooidc.KeySet 
 // unavailable leaves the cause to the log, because the caller is not authenticated.
 func (c *keyCache) unavailable(retryAfter time.Duration) error {
 	fields := registry.Fields{Field: "issuer", RetryAfterMs: new(uint64(max(retryAfter, time.Second).Milliseconds()))}
-	return registry.Errorf(registry.CodeOverloaded, fields, "cannot get the keys of the identity provider %s: try again, or see the leader's log", c.issuer.URL)
+	return registry.Errorf(registry.CodeOverloaded, fields, "cannot get the current keys of the identity provider %s: try again, or see the leader's log", c.issuer.URL)
 }
 
 // refresh starts a fetch, unless the last one is recent, and returns the latest.
@@ -110,18 +120,17 @@ func (c *keyCache) run(f *fetch) {
 	defer close(f.done)
 	ctx, cancel := context.WithTimeout(c.running, fetchTimeout)
 	defer cancel()
-	keys, err := c.download(ctx)
-	if err != nil {
-		f.err = err
-		c.logger.Warn("failed to fetch the keys of an identity provider; people may be unable to sign in", "issuer", c.issuer.URL, "error", err)
+	f.keys, f.err = c.download(ctx)
+	if f.err != nil {
+		c.logger.Warn("failed to fetch the keys of an identity provider; people may be unable to sign in", "issuer", c.issuer.URL, "error", f.err)
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.keys, c.expires = keys, f.began.Add(maxKeyAge)
+	c.keys, c.expires = f.keys, f.began.Add(maxKeyAge)
 }
 
-func (c *keyCache) download(ctx context.Context) (*gooidc.StaticKeySet, error) {
+func (c *keyCache) download(ctx context.Context) (*keySet, error) {
 	provider, err := gooidc.NewProvider(gooidc.ClientContext(ctx, c.client), c.issuer.URL)
 	if err != nil {
 		return nil, err
@@ -151,12 +160,13 @@ func (c *keyCache) download(ctx context.Context) (*gooidc.StaticKeySet, error) {
 }
 
 // signingKeys skips the keys that it cannot use, as RFC 7517, section 5, advises.
-func signingKeys(all []json.RawMessage) *gooidc.StaticKeySet {
-	keys := new(gooidc.StaticKeySet)
+func signingKeys(all []json.RawMessage) *keySet {
+	keys := new(keySet)
 	for _, text := range all {
 		var key jose.JSONWebKey
 		if key.UnmarshalJSON(text) == nil && key.IsPublic() && key.Use != "enc" {
 			keys.PublicKeys = append(keys.PublicKeys, key.Key)
+			keys.ids = append(keys.ids, key.KeyID)
 		}
 	}
 	return keys

@@ -100,7 +100,7 @@ func (v *Verifier) Verify(ctx context.Context, idToken string, now time.Time) (P
 	if cache == nil {
 		return Person{}, invalid(fmt.Errorf("its issuer %q is not in the leader's --oidc-config", unverified.Issuer))
 	}
-	keys, err := cache.keysFor(ctx, idToken)
+	keys, err := cache.keysFor(ctx, idToken, parsed.Headers[0].KeyID)
 	if err != nil {
 		return Person{}, err
 	}
@@ -153,7 +153,7 @@ func (i *Issuer) nameOf(subject string, claims map[string]any) (string, error) {
 		name, _ = claims["email"].(string)
 		// Some providers send the flag as a string.
 		if verified := claims["email_verified"]; name == "" || verified != true && verified != "true" {
-			return "", denied("the ID token has no verified email address: verify yours at the identity provider, or ask an operator to check the claims email and email_verified")
+			return "", denied("the ID token has no verified email address: verify yours at the identity provider, or ask an operator for name-claim sub if the provider sends no email_verified")
 		}
 	}
 	name = rules.PersonPrefix + i.Alias + "/" + name

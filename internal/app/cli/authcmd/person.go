@@ -31,7 +31,7 @@ func (g *group) personRevoke() *cobra.Command {
 	return &cobra.Command{
 		Use:   "revoke NAME",
 		Short: "Reject the ID tokens that a person has now",
-		Long: `Rejects the ID tokens that have been issued to a person so far, for example after a leak.
+		Long: `Rejects the ID tokens that have been issued to a person so far, for example if one has leaked.
 The person can sign in again, and so can a proxy that refreshes its session. To keep the
 person out, use "holdfast person block".`,
 		Example: "  holdfast person revoke oidc/corp/ann@example.com",
