@@ -73,14 +73,14 @@ func (c *keyCache) keysFor(ctx context.Context, idToken, keyID string) (gooidc.K
 	select {
 	case <-last.done:
 	case <-time.After(fetchWait):
-		return nil, c.unavailable(time.Second)
+		return nil, c.unavailable()
 	}
 	if keys := c.verifying(ctx, idToken); keys != nil {
 		return keys, nil
 	}
 	// A client gives up after Unauthenticated, so an earlier fetch must not rule out a key that it lacks.
 	if last.err != nil || last.began.Before(began) && keyID != "" && !slices.Contains(last.keys.ids, keyID) {
-		return nil, c.unavailable(fetchInterval - time.Since(last.began))
+		return nil, c.unavailable()
 	}
 	return nil, invalid(errors.New("no key of its issuer verifies its signature"))
 }
@@ -99,10 +99,11 @@ func (c *keyCache) verifying(ctx context.Context, idToken string) gooidc.KeySet 
 	return keys
 }
 
-// unavailable leaves the cause to the log, because the caller is not authenticated.
-func (c *keyCache) unavailable(retryAfter time.Duration) error {
-	fields := registry.Fields{Field: "issuer", RetryAfterMs: new(uint64(max(retryAfter, time.Second).Milliseconds()))}
-	return registry.Errorf(registry.CodeOverloaded, fields, "cannot get the current keys of the identity provider %s: try again, or see the leader's log", c.issuer.URL)
+// unavailable leaves the cause to the log, because the caller is not authenticated. It asks for an early
+// retry, since a client gives up at once on a wait that exceeds its deadline.
+func (c *keyCache) unavailable() error {
+	fields := registry.Fields{Field: "issuer", RetryAfterMs: new(uint64(1000))}
+	return registry.Errorf(registry.CodeOverloaded, fields, "the leader has yet to fetch the ID token's key from %s: try again for a minute, and then see the leader's log", c.issuer.URL)
 }
 
 // refresh starts a fetch, unless the last one is recent, and returns the latest.
