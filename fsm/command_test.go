@@ -196,6 +196,7 @@ var rebuilt = map[string]string{
 	"state.questions":           "made from the events",
 	"state.merges":              "frames of their own",
 	"state.signalIDs":           "frames of their own",
+	"state.revocations":         "frames of their own",
 	"state.reliances":           "frames of their own",
 	"state.streams":             "frames of their own",
 	"state.values":              "frames of their own",
