@@ -18,12 +18,12 @@ func TestTokensAsPeopleSaveThem(t *testing.T) {
 		t.Errorf("a token with a line break is read as %q", source.token)
 	}
 	for content, want := range map[string]string{
-		"\n":                      "is empty",
-		`"SECRET"`:                "quotation marks",
-		"token  SECRET\nid  1\n":  "has 2 lines",
-		"Bearer SECRET":           "a space",
-		"${SECRET}":               "not expanded",
-		strings.Repeat("x", 5000): "is 5000 bytes",
+		"\n":                        "is empty",
+		`"SECRET"`:                  "quotation marks",
+		"token  SECRET\nid  1\n":    "has 2 lines",
+		"Bearer SECRET":             "a space",
+		"${SECRET}":                 "not expanded",
+		strings.Repeat("x", 50_000): "is 50000 bytes",
 	} {
 		writeFile(t, path, content)
 		err := (&tokenSource{path: path}).read()
