@@ -462,3 +462,33 @@ func TestPermits_AgreeWithModel(t *testing.T) {
 		c.drain()
 	})
 }
+
+// A budget's exhaustion does not review the queues of keys, but a batch that touches the key does, even
+// if the batch then rolls back.
+func TestPermits_RolledBackBatchDeniesAWaiterWithoutBudget(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := newPermitWorld(t, newReach())
+		w.setLimit(registry.LimitTarget{Key: "api"}, registry.Limit{Running: new(uint64(1))})
+		holder, spender := jobOf("holder"), jobOf("spender")
+		holder.LimitKeys, spender.Budget = api, &registry.Budget{Amounts: tokens(2)}
+		w.register(holder)
+		w.register(spender)
+		holding, spending := w.claimNext(60_000), w.claimNext(60_000)
+		w.acquire(spending, registry.PermitRequest{Path: "x", Run: 1, LimitKeys: api, Estimate: tokens(1)})
+		usage := model.Settlement{Path: "free", Usage: tokens(2)}
+		w.must(w.settle(spending, w.entryFor(journal.KindRetry, usage, false), usage))
+
+		_, err := w.registry.Batch(w.ctx, []registry.Operation{
+			operation.CompleteProcessLease{Completion: holding.completion()},
+			operation.ClearProcessWait{ProcessID: "none"},
+		})
+		if err == nil {
+			t.Fatal("the batch was applied")
+		}
+		w.follow()
+		if standing := w.waiters[model.StepID{ProcessID: "spender", Path: "x"}]; standing != model.Dormant {
+			t.Errorf("the waiter is %s", standing)
+		}
+		w.check()
+	})
+}

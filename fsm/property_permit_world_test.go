@@ -22,7 +22,7 @@ type permitWorld struct {
 	*rapid.T
 	ctx      context.Context
 	registry *decide.Registry
-	// replicas has the leader first. The last one never sees what was rejected.
+	// replicas has the leader first. The last one gets a tick instead of a rejected command.
 	replicas           [3]*fsm.Machine
 	index, term, stamp uint64
 	ledger             *model.Ledger
@@ -94,7 +94,7 @@ func (w *permitWorld) position() (p fsm.Position) {
 func (w *permitWorld) commit(command fsm.Command) (result fsm.Result) {
 	w.index++
 	for i, replica := range w.replicas {
-		if i == 2 && result.Refusal != nil {
+		if i == 2 && result.Refusal != nil && !w.leaderHasDeniedAWaiter() {
 			command = fsm.Command{Body: &fsm.Tick{}}
 		}
 		applied, err := replica.Apply(w.index, w.term, mustEncode(w.T, fsm.Entry{Term: w.term, StampMs: w.stamp, Commands: []fsm.Command{command}}))
@@ -104,6 +104,18 @@ func (w *permitWorld) commit(command fsm.Command) (result fsm.Result) {
 		}
 	}
 	return result
+}
+
+// leaderHasDeniedAWaiter reports whether the command that the last replica has yet to apply made a waiter
+// dormant. That is the only trace that a rolled-back batch may leave, and the ledger checks the reason.
+func (w *permitWorld) leaderHasDeniedAWaiter() bool {
+	before := w.replicas[2].Waiters()
+	for step, standing := range w.replicas[0].Waiters() {
+		if before[step] == model.Waiting && standing == model.Dormant {
+			return true
+		}
+	}
+	return false
 }
 
 func (w *permitWorld) takeover() {
