@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -123,6 +126,43 @@ func TestLogExpiry_FirstStartUnderALeaderWithoutIt(t *testing.T) {
 			t.Errorf("the oldest file is %v old on the leader, and %v on the follower", old, young)
 		}
 	})
+}
+
+// A leader that never polls its followers writes no ticks for them, like one of 0.5.0.
+func TestLogExpiry_WarnsWhileAnIdleLeaderWritesNoTicks(t *testing.T) {
+	slowtest.Mark(t)
+	simulate(t, func(t *testing.T) {
+		stalls := &messageCounter{Handler: testLogger(t).Handler(), prefix: "expired log entries stay until the leader writes more"}
+		c := newTestCluster(t, 3, func(config *Config) {
+			expiring(config)
+			config.Limits.LagInterval, config.Logger = time.Hour, slog.New(stalls)
+		})
+		e := newErasure(c)
+		c.eventually("a node warns", func() bool { return stalls.count.Load() > 0 })
+
+		for _, peer := range c.peers {
+			e.await(peer.ID, time.Now().Add(2*testLogMaxAge), func() { c.register(fmt.Sprint("p", time.Now().UnixNano())) })
+		}
+	})
+}
+
+// messageCounter counts the warnings that begin with a prefix.
+type messageCounter struct {
+	slog.Handler
+	prefix string
+	count  atomic.Int64
+}
+
+func (c *messageCounter) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelWarn
+}
+func (c *messageCounter) WithAttrs([]slog.Attr) slog.Handler { return c }
+
+func (c *messageCounter) Handle(ctx context.Context, record slog.Record) error {
+	if strings.HasPrefix(record.Message, c.prefix) {
+		c.count.Add(1)
+	}
+	return c.Handler.Handle(ctx, record)
 }
 
 func TestLogExpiry_KeepsTheFallbackAndRemovesCorruptSnapshots(t *testing.T) {

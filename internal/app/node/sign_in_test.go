@@ -349,6 +349,29 @@ func TestSignIn_RulesDecideAgainWithin15Minutes(t *testing.T) {
 	}
 }
 
+func TestSignIn_RenewsThroughAFollower(t *testing.T) {
+	t.Parallel()
+	c, ctx := startCompany(t, 3, rules.PeopleFormat), t.Context()
+	follower := c.raw(t, (c.AwaitLeader()+1)%3).With(c.idToken("ann", "observer"))
+	endAfterCall := func() uint64 {
+		nodetest.Eventually(t, "the follower accepts the ID token", func() error { return follower.HTTP(ctx, "ListQuestions", []byte("{}")) })
+		return must(c.operator.ListTokens(ctx))[0].EndsAtMs
+	}
+	end := endAfterCall()
+	for _, skipMs := range []uint64{rules.PersonTokenMs - 90_000, rules.PersonTokenMs + 1000} {
+		c.clock.skippedMs.Add(skipMs)
+		// A follower that cannot reach the leader in time serves with the token that it has.
+		nodetest.Eventually(t, "the token is renewed", func() error {
+			previous := end
+			end = endAfterCall()
+			if end <= previous {
+				return errors.New("its end has not moved")
+			}
+			return nil
+		})
+	}
+}
+
 func TestSignIn_TokenThatEndsWithItsIDTokenIsNotRenewed(t *testing.T) {
 	t.Parallel()
 	c := startCompany(t, 1, rules.PeopleFormat)
