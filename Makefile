@@ -17,6 +17,7 @@ DOCKER    ?= docker
 PYTHON    ?= python3
 NPM       ?= npm
 ACTIONLINT ?= actionlint
+GOVULNCHECK ?= $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0
 # Where sdk-python and sdk-typescript put their packages.
 SDK_DIST  ?= dist
 # The target platforms of a release.
@@ -30,7 +31,7 @@ NPM_NAMES_HELD ?=
 RELEASE_ENV ?= CGO_ENABLED=0 GOFLAGS=-buildvcs=auto
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci ci-full ci-release ci-nightly clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm publish-image publish-chart audit audit-go audit-python audit-npm sdk-python sdk-typescript site check-sdks image ci ci-full ci-release ci-nightly clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -127,6 +128,12 @@ publish-pypi: ## publish the wheels of RELEASE_TAG from dist/
 publish-npm: ## publish the npm packages of RELEASE_TAG from dist/
 	.ci/publish npm
 
+publish-image: ## publish the container image of RELEASE_TAG from dist/ to OCI_NAMESPACE
+	.ci/publish image
+
+publish-chart: ## publish the Helm chart of RELEASE_TAG to OCI_NAMESPACE
+	.ci/publish chart
+
 # The build backend is pinned, because the wheel records its version.
 sdk-python: ## build the wheel of the Python SDK into SDK_DIST (dist)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
@@ -164,6 +171,25 @@ site: ## build the manual as a searchable site into site/, and fail on a broken 
 
 check-sdks: ## lint and test the SDKs, their packages and the OpenAPI document
 	sdk/check
+
+audit: audit-go audit-python audit-npm ## scan the dependencies for known vulnerabilities
+
+# govulncheck fails only for vulnerable functions that the code can reach, including Go's own.
+audit-go:
+	$(GOVULNCHECK) ./...
+	$(GOVULNCHECK) -C tools/workflowvet ./...
+
+# The SDK pins no dependency, so this scans the versions that a user would get today.
+audit-python:
+	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir" pip-audit==2.10.1 && \
+	echo './sdk/python[django,openai-agents,opentelemetry,pydantic-ai,sqlalchemy]' > "$$dir/requirements.txt" && \
+	PYTHONPATH="$$dir" $(PYTHON) -m pip_audit --progress-spinner off --requirement "$$dir/requirements.txt"
+
+# The SDK depends on nothing at run time, but its tools build the package, and users copy the example.
+audit-npm:
+	$(NPM) audit --package-lock-only --prefix sdk/typescript
+	$(NPM) audit --package-lock-only --prefix examples/typescript/chat
 
 ci: ## run the gate that every change must pass
 	.ci/run

@@ -1,4 +1,5 @@
 # Runs the gate for each change, and every check at night and for a release.
+# At night, it also scans the dependencies for known vulnerabilities.
 # Keep logic out of this file: only GitHub can run it.
 name: CI
 
@@ -73,3 +74,17 @@ jobs:
         with:
           name: failed-simulations
           path: /tmp/holdfast-jepsen-*/seed-*
+
+  audit:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: "1.26" # the version that builds a release
+          check-latest: true
+      - run: make --keep-going audit

@@ -51,6 +51,8 @@ jobs:
     environment: release
     permissions:
       contents: write
+      id-token: write # signs the attestation
+      attestations: write
     steps:
       - &checkout
         uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -61,6 +63,11 @@ jobs:
         with:
           name: dist
           path: dist
+      # Most plans have attestations only for public repositories.
+      - if: ${{ !github.event.repository.private }}
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-path: dist/*
       - run: make publish-github
         env:
           GH_TOKEN: ${{ github.token }}
@@ -95,3 +102,31 @@ jobs:
           node-version: 26 # trusted publishing needs npm 11.5.1
           package-manager-cache: false
       - run: make publish-npm
+
+  image-and-chart:
+    if: vars.PUBLISH_IMAGE_AND_CHART == 'true'
+    needs: github
+    runs-on: ubuntu-24.04 # it has buildah and Helm
+    environment: release
+    permissions:
+      contents: read
+      packages: write
+      id-token: write # signs the attestation
+      attestations: write
+    env:
+      OCI_NAMESPACE: ghcr.io/${{ github.repository_owner }}
+    steps:
+      - *checkout
+      - *download
+      # buildah and Helm also read Docker's credentials.
+      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - id: image
+        run: make publish-image
+      - if: ${{ !github.event.repository.private }}
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-name: ${{ steps.image.outputs.name }}
+          subject-digest: ${{ steps.image.outputs.digest }}
+      - run: make publish-chart

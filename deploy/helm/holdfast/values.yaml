@@ -3,7 +3,7 @@
 #
 # A setting "identity: NAME" means the secret holdfast-NAME, with ca.pem, NAME.pem and NAME-key.pem.
 
-# The image from "make image", in your registry.
+# The image of a release, or that from "make image" in your own registry.
 image: holdfast
 # Such as [{name: registry-login}].
 imagePullSecrets: []

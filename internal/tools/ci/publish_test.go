@@ -12,8 +12,14 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
-// publisher stands for gh, uv and npm, and prints its command line. npm has the package PUBLISHED.
+// publisher stands for each program that publishes, and prints its command line. npm has the package
+// PUBLISHED. buildah and helm first report on the files that they get.
 const publisher = `#!/usr/bin/env bash
+case "${0##*/} $1" in
+"buildah build") find "${!#}" -type f -perm 755 -printf 'executable %f\n' | sort ;;
+"buildah manifest") printf sha256:abc >"${@: -3:1}" ;;
+"helm package") grep ^image: "$2/values.yaml" ;;
+esac
 [ "$1" = view ] || exec echo "${0##*/} $*"
 [ "$2" = "$PUBLISHED" ] && echo "${2#*@}"
 `
@@ -25,6 +31,7 @@ echo "$MANIFEST" >package/package.json
 tar -czf dist/holdfast_server.tgz package
 cd dist
 touch holdfast-linux-amd64 holdfast_sdk.tgz holdfast_server_linux_x64.tgz holdfast_sdk-1.whl holdfast_server-1.whl
+touch holdfast-linux-arm64 holdfast_linux_amd64.licenses.txt holdfast_linux_arm64.licenses.txt
 sha256sum holdfast-* >SHA256SUMS
 sha256sum holdfast_* >SHA256SUMS.packages
 [ -z "$DAMAGED" ] || echo >>"$DAMAGED"
@@ -41,7 +48,7 @@ func TestPublish(t *testing.T) {
 	}{
 		"GitHub": {
 			target: "github",
-			prints: "gh release create v1.2.3 --verify-tag --generate-notes --title Holdfast 1.2.3 ./SHA256SUMS ./SHA256SUMS.packages ./holdfast-linux-amd64 ./holdfast_sdk-1.whl",
+			prints: "gh release create v1.2.3 --verify-tag --generate-notes --title Holdfast 1.2.3 ./SHA256SUMS ./SHA256SUMS.packages ./holdfast-linux-amd64 ./holdfast-linux-arm64 ./holdfast_linux_amd64.licenses.txt",
 		},
 		"npm, dependencies first": {
 			target: "npm",
@@ -53,6 +60,11 @@ func TestPublish(t *testing.T) {
 			prints: "holdfast-server-linux-x64@1.2.3 is already published\nnpm publish ./holdfast_server.tgz",
 		},
 		"PyPI":                  {target: "pypi", prints: "uv publish ./holdfast_sdk-1.whl ./holdfast_server-1.whl\n"},
+		"image can be executed": {target: "image", prints: "executable holdfast-linux-amd64\nexecutable holdfast-linux-arm64\nbuildah build --format docker --platform linux/arm64"},
+		"image has a digest":    {target: "image", prints: " docker://example.com/owner/holdfast:1.2.3\nname=example.com/owner/holdfast\ndigest=sha256:abc\n"},
+		"chart names the image": {target: "chart", prints: "image: example.com/owner/holdfast:1.2.3\nhelm package"},
+		"chart":                 {target: "chart", prints: "/holdfast-1.2.3.tgz oci://example.com/owner/charts\n"},
+		"no namespace":          {target: "image", env: []string{"OCI_NAMESPACE="}, fails: true, prints: "set OCI_NAMESPACE"},
 		"prerelease on GitHub":  {target: "github", env: prerelease, prints: " --prerelease "},
 		"prerelease on npm":     {target: "npm", env: prerelease, prints: "./holdfast_sdk.tgz --tag next"},
 		"launcher has no links": {target: "npm", env: []string{`MANIFEST={"version": "1.2.3"}`}, fails: true, prints: "NPM_NAMES_HELD=true"},
@@ -64,15 +76,16 @@ func TestPublish(t *testing.T) {
 			prereqtest.Binary(t, "make")
 			prereqtest.Binary(t, "sha256sum")
 			dir := t.TempDir()
-			for _, program := range []string{"gh", "uv", "npm"} {
+			for _, program := range []string{"gh", "uv", "npm", "buildah", "helm"} {
 				write(t, filepath.Join(dir, "bin", program), publisher)
 			}
-			copyFromCheckout(t, dir, "Makefile", ".ci/publish")
+			copyFromCheckout(t, dir, "Makefile", ".ci/publish", "deploy/helm/holdfast/values.yaml")
 			command := exec.Command("sh", "-ec", writeDist+"make --silent publish-"+test.target)
 			command.Dir = dir
 			command.Env = append([]string{
 				"PATH=" + dir + "/bin:" + os.Getenv("PATH"),
 				"RELEASE_TAG=v1.2.3",
+				"OCI_NAMESPACE=example.com/Owner",
 				`MANIFEST={"version": "1.2.3", "optionalDependencies": {}}`,
 			}, test.env...)
 			output, err := command.CombinedOutput()
