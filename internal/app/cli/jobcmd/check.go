@@ -56,8 +56,8 @@ unfinished jobs of some kinds with it. It lists those that would diverge, repeat
 
 The check only reads the cluster. The worker gets HOLDFAST_CHECK in its environment: it then takes
 no real jobs, runs no step's function, and stops at each job's last recorded call. Every call of
-its SDK to a cluster or an outbox fails. Code outside of steps does run, so a handler must opt in
-with checkable=True, checkable: true or work.Checkable().
+its SDK to a cluster or an outbox fails. Code outside of steps does run, so a plain job must opt in
+with checkable=True, checkable: true or work.Checkable(). Workflows are checkable by default.
 
 A worker with an SDK of 0.3.0 or older ignores that variable, and one behind "docker run" or "ssh"
 does not get it. Either may run real jobs, so give the check only a token of the role observer.
