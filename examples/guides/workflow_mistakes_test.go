@@ -241,21 +241,17 @@ func TestWorkflowMistakes_Loser(t *testing.T) {
 		return err == nil
 	}
 	wrong := func(ctx context.Context, run *work.Run) (any, error) {
-		// region loser
 		// Wrong: the branch keeps waiting.
 		reply := work.Go(ctx, run, func(ctx context.Context) (string, error) {
 			return work.OnSignal[string](ctx, run, "reply").Await(ctx)
 		})
 		_, err := work.Select(ctx, reply, work.Timer(ctx, run, "deadline", time.Hour))
-		// endregion
 		return waitAgain(ctx, run), err
 	}
 	right := func(ctx context.Context, run *work.Run) (any, error) {
-		// region loser
 		// Right
 		reply := work.OnSignal[string](ctx, run, "reply")
 		_, err := work.Select(ctx, reply, work.Timer(ctx, run, "deadline", time.Hour))
-		// endregion
 		return waitAgain(ctx, run), err
 	}
 	wantReplays(t, wrong, "false")
@@ -297,17 +293,14 @@ func TestWorkflowMistakes_Loop(t *testing.T) {
 		return err
 	}
 	wrong := func(ctx context.Context, run *work.Run) (any, error) {
-		// region loop
 		// Wrong
 		for poll := 0; ; poll++ {
 			if err := checkAndSleep(ctx, run, poll); err != nil {
 				return nil, err
 			}
 		}
-		// endregion
 	}
 	right := func(ctx context.Context, run *work.Run) (any, error) {
-		// region loop
 		// Right
 		for poll := range maxPolls {
 			if err := checkAndSleep(ctx, run, poll); err != nil {
@@ -315,7 +308,6 @@ func TestWorkflowMistakes_Loop(t *testing.T) {
 			}
 		}
 		return nil, work.ContinueAsNew(ctx, run, input)
-		// endregion
 	}
 	wantReplays(t, wrong, "full")
 	wantReplays(t, right, "continued")
@@ -325,18 +317,14 @@ func TestWorkflowMistakes_Deferred(t *testing.T) {
 	var releases atomic.Int32
 	release := counting(&releases)
 	wrong := func(ctx context.Context, run *work.Run) (any, error) {
-		// region deferred
 		// Wrong: the room is released as soon as the job is suspended.
 		defer release(context.WithoutCancel(ctx))
 		return work.OnSignal[string](ctx, run, "reply").Await(ctx)
-		// endregion
 	}
 	right := func(ctx context.Context, run *work.Run) (any, error) {
-		// region deferred
 		// Right: the step runs only when the function returns.
 		defer work.Do(context.WithoutCancel(ctx), run, "release", release)
 		return work.OnSignal[string](ctx, run, "reply").Await(ctx)
-		// endregion
 	}
 	wantReplays(t, wrong, "hello")
 	if n := releases.Swap(0); n < 3 {

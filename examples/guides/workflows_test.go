@@ -16,6 +16,33 @@ func counting(runs *atomic.Int32) func(context.Context) (any, error) {
 	return func(context.Context) (any, error) { return runs.Add(1), nil }
 }
 
+func TestWorkflows_Booking(t *testing.T) {
+	var bookings atomic.Int32
+	bookFlight, bookHotel := counting(&bookings), counting(&bookings)
+	setup := func(w *work.Worker) {
+		// region first
+		work.HandleWorkflow(w, "booking", func(ctx context.Context, run *work.Run, order Order) (string, error) {
+			if _, err := work.Do(ctx, run, "flight", bookFlight); err != nil {
+				return "", err
+			}
+			if _, err := work.Do(ctx, run, "hotel", bookHotel); err != nil {
+				return "", err
+			}
+			return work.OnSignal[string](ctx, run, "confirmed").Await(ctx)
+		})
+		// endregion
+	}
+	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
+		job := must(work.Submit(t.Context(), c, "booking", Order{}))
+		time.Sleep(time.Minute) // on the fake clock
+		check(t, work.Signal(t.Context(), c, job.ID, "confirmed", "yes"))
+		wantResult(t, c, job, "yes")
+		if bookings.Load() != 2 {
+			t.Errorf("%d bookings, want 2", bookings.Load())
+		}
+	})
+}
+
 func TestWorkflows_Trip(t *testing.T) {
 	var bookings, releases atomic.Int32
 	bookFlight, bookHotel, release := counting(&bookings), counting(&bookings), counting(&releases)
@@ -30,6 +57,7 @@ func TestWorkflows_Trip(t *testing.T) {
 			}()
 			ctx, cancel := work.WithTimeout(ctx, run, "deadline", 72*time.Hour)
 			defer cancel() // gives up the other booking before the release
+			// region parallel
 			flight := work.Go(ctx, run, func(ctx context.Context) (any, error) {
 				return work.Do(ctx, run, "flight", bookFlight)
 			})
@@ -39,6 +67,7 @@ func TestWorkflows_Trip(t *testing.T) {
 			if _, err := work.All(ctx, flight, hotel); err != nil {
 				return "", err
 			}
+			// endregion
 			return work.OnSignal[string](ctx, run, "confirmed").Await(ctx)
 		})
 		// endregion
@@ -65,13 +94,11 @@ func TestWorkflows_Trip(t *testing.T) {
 func TestWorkflows_Long(t *testing.T) {
 	setup := func(w *work.Worker) {
 		work.Handle(w, "resize", func(_ context.Context, _ *work.Run, photo string) (string, error) { return "small " + photo, nil })
-		// region long
 		work.HandleWorkflow(w, "album", func(ctx context.Context, run *work.Run, photos []string) ([]string, error) {
 			return work.Map(ctx, run, "photos", photos, 10, func(ctx context.Context, photo string) (string, error) {
 				return work.Spawn[string](ctx, run, "resize", "resize", photo).Await(ctx)
 			})
 		}, work.KeepInMemory())
-		// endregion
 	}
 	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
 		job := must(work.Submit(t.Context(), c, "album", []string{"a.jpg", "b.jpg"}))

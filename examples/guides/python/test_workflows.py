@@ -53,6 +53,26 @@ async def release(order: Order) -> None:
     effects.append("release")
 
 
+# region first
+@app.workflow("booking")
+async def booking(run: Run, order: Order) -> str:
+    await run.step("flight", book_flight, order)
+    await run.step("hotel", book_hotel, order)
+    return await run.wait_for("confirmed", str)
+    # endregion
+
+
+@app.workflow("parallel-booking")
+async def parallel_booking(run: Run, order: Order) -> str:
+    # region parallel
+    await asyncio.gather(
+        run.step("flight", book_flight, order),
+        run.step("hotel", book_hotel, order),
+    )
+    # endregion
+    return await run.wait_for("confirmed", str)
+
+
 # region trip
 @app.workflow("trip")
 async def trip(run: Run, order: Order) -> str:
@@ -77,6 +97,15 @@ def failure_code(job: Job[Any]) -> str:
     with pytest.raises(JobFailedError) as failed:
         app.sync.result(job)
     return failed.value.code
+
+
+@pytest.mark.parametrize("kind", ["booking", "parallel-booking"])
+def test_a_replay_books_nothing_twice(worker: Cluster, kind: str) -> None:
+    job = app.sync.submit(kind, Order(city="Oslo"))
+    worker.advance(days=2)
+    app.sync.signal(job, "confirmed", "enjoy")
+    assert app.sync.result(job) == "enjoy"
+    assert sorted(effects) == ["flight", "hotel"]
 
 
 def test_trip_is_confirmed(worker: Cluster) -> None:

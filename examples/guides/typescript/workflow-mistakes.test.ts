@@ -152,17 +152,13 @@ test("the loser of a race takes a signal", async () => {
   const parse = String;
   const waitAgain = (run: WorkflowRun) => run.scope("again", () => run.waitFor("reply"));
   async function wrong(run: WorkflowRun) {
-    // region loser
     // Wrong: `then` or an async function makes a branch, which keeps waiting.
     await Promise.race([run.waitFor("reply").then(parse), run.sleep("deadline", hourMs)]);
-    // endregion
     return await waitAgain(run);
   }
   async function right(run: WorkflowRun) {
-    // region loser
     // Right: race the wait itself, or race inside run.abortable.
     await Promise.race([run.waitFor("reply"), run.sleep("deadline", hourMs)]);
-    // endregion
     return await waitAgain(run);
   }
   async function laterReply(workflow: Workflow) {

@@ -17,19 +17,40 @@ beforeEach(() => {
   effects = [];
 });
 
-function bookFlight(order: Order, signal: AbortSignal): void {
-  signal.throwIfAborted();
+function bookFlight(order: Order, signal?: AbortSignal): void {
+  signal?.throwIfAborted();
   if (order.city === "Atlantis") throw new PermanentError("sold_out", "no seat is left");
   effects.push("flight");
 }
 
-async function bookHotel(order: Order, signal: AbortSignal): Promise<void> {
-  if (order.city === "Atlantis") await once(signal, "abort");
-  signal.throwIfAborted();
+async function bookHotel(order: Order, signal?: AbortSignal): Promise<void> {
+  if (signal && order.city === "Atlantis") await once(signal, "abort");
+  signal?.throwIfAborted();
   effects.push("hotel");
 }
 
 const release = (order: Order) => effects.push(`release ${order.city}`);
+
+// region first
+const booking = app.workflow("booking", async (run, order: Order) => {
+  await run.step("flight", () => bookFlight(order));
+  await run.step("hotel", () => bookHotel(order));
+  return await run.waitFor<string>("confirmed");
+});
+// endregion
+
+const parallelBooking = app.workflow("parallel-booking", async (run, order: Order) => {
+  // region parallel
+  await Promise.all([run.step("flight", () => bookFlight(order)), run.step("hotel", () => bookHotel(order))]);
+  // endregion
+  return await run.waitFor<string>("confirmed");
+});
+
+const lateClosure = app.workflow("late-closure", async (run, city: string) => {
+  const seen = run.step("read", () => city);
+  city = "changed";
+  return await seen;
+});
 
 // region trip
 const trip = app.workflow("trip", async (run, order: Order) => {
@@ -64,11 +85,9 @@ const inviteAll = app.workflow("invite", async (run, guests: string[]) => {
 
 const resize = app.job("resize", { version: 1 }, (run, photo: string) => `small-${photo}`);
 
-// region long
 const album = app.workflow("album", { keepInMemory: true }, (run, photos: string[]) => {
   return run.map("photos", photos, (photo) => run.spawn("resize", resize, photo), { limit: 10 });
 });
-// endregion
 
 let onThinking = (): void => undefined;
 const save = (reply: string) => effects.push(`save ${reply}`);
@@ -82,14 +101,12 @@ async function askModel(prompt: string, signal: AbortSignal): Promise<string> {
 }
 
 const chat = app.workflow("chat", async (run, prompt: string) => {
-  // region stop
   const reply = await run.abortable(() => {
     const answer = run.step("answer", ({ signal }) => askModel(prompt, signal));
     const stop = run.waitFor("stop").then(() => "stopped");
     return Promise.race([answer, stop]); // the block gives up the loser
   });
   await run.step("save", () => save(reply));
-  // endregion
 });
 
 const metered = app.workflow("metered", async (run, exempt: boolean) => {
@@ -103,6 +120,21 @@ const metered = app.workflow("metered", async (run, exempt: boolean) => {
 const cluster = await startCluster({ timeSkipping: true });
 after(() => cluster.stop());
 cluster.work(app);
+
+for (const [name, workflow] of Object.entries({ sequential: booking, parallel: parallelBooking })) {
+  test(`a replay repeats no ${name} booking`, async () => {
+    const { id } = await workflow.submit({ city: "Oslo" });
+    await cluster.advance({ days: 2 });
+    await app.signal(id, "confirmed", "enjoy");
+    assert.equal(await workflow.result(id), "enjoy");
+    assert.deepEqual(effects.sort(), ["flight", "hotel"]);
+  });
+}
+
+test("a step's function sees a variable that changes after the call", async () => {
+  const { id } = await lateClosure.submit("Oslo");
+  assert.equal(await lateClosure.result(id), "changed");
+});
 
 test("a trip is confirmed", async () => {
   const { id } = await trip.submit({ city: "Oslo" });

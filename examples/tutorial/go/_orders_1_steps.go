@@ -9,7 +9,7 @@ import (
 )
 
 func register(w *work.Worker) {
-	work.HandleWith(w, "order", processOrder, work.HandlerVersion(1))
+	work.HandleWorkflow(w, "order", processOrder)
 }
 
 func processOrder(ctx context.Context, run *work.Run, order Order) (string, error) {

@@ -13,7 +13,7 @@ import (
 
 func register(w *work.Worker) {
 	work.HandleWorkflow(w, "order", processOrder)
-	work.HandleWith(w, "ship", ship, work.HandlerVersion(1), work.Checkable())
+	work.HandleWorkflow(w, "ship", ship)
 }
 
 func processOrder(ctx context.Context, run *work.Run, order Order) (string, error) {

@@ -1,7 +1,7 @@
 // orders.ts
 import { app, charge, type Order, reserve } from "./shop.js";
 
-export const processOrder = app.job("order", { version: 1 }, async (run, order: Order) => {
+export const processOrder = app.workflow("order", async (run, order: Order) => {
   await run.step("reserve", () => reserve(order));
   return await run.step("charge", ({ idempotencyKey }) => charge(order, idempotencyKey));
 });
