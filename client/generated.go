@@ -469,8 +469,8 @@ func (c *Client) RaiseBudget(ctx context.Context, processID string, add []regist
 // unread signals, and releases the lease. largeInput is the input's value, if input is only its
 // placeholder. A repeat changes nothing.
 //
-// Errors: InvalidArgument (also if an attached child is unfinished or a question is open), TooLarge,
-// NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
+// Errors: InvalidArgument (also if an attached child is unfinished), TooLarge, NotFound, Fenced,
+// Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
 func (c *Client) ContinueAsNew(ctx context.Context, processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence) error {
 	return c.call(ctx, "ContinueAsNew", wire.ContinueAsNewRequest(processID, input, largeInput, fence), new(pb.ContinueAsNewResponse))
 }

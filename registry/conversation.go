@@ -9,8 +9,8 @@ type Conversations interface {
 	// unread signals, and releases the lease. largeInput is the input's value, if input is only its
 	// placeholder. A repeat changes nothing.
 	//
-	// Errors: InvalidArgument (also if an attached child is unfinished or a question is open), TooLarge,
-	// NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
+	// Errors: InvalidArgument (also if an attached child is unfinished), TooLarge, NotFound, Fenced,
+	// Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
 	ContinueAsNew(ctx context.Context, processID string, input JSON, largeInput *LargeValue, fence Fence) error
 
 	// SignalOrRegister sends a signal to the job that holds the registration's unique key, or registers

@@ -296,7 +296,7 @@ type RegistryClient interface {
 	RaiseBudget(ctx context.Context, in *RaiseBudgetRequest, opts ...grpc.CallOption) (*RaiseBudgetResponse, error)
 	// ContinueAsNew replaces a leased job with a new generation that has another input and only the unread
 	// signals. Errors: NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned),
-	// InvalidArgument (an attached child is unfinished, or a question is open).
+	// InvalidArgument (an attached child is unfinished).
 	ContinueAsNew(ctx context.Context, in *ContinueAsNewRequest, opts ...grpc.CallOption) (*ContinueAsNewResponse, error)
 	// SignalOrRegister signals the job that holds a unique key, or registers it with that signal. Errors:
 	// AlreadyExists, Busy (the holder is to be canceled or abandoned), QuotaExceeded.
@@ -1481,7 +1481,7 @@ type RegistryServer interface {
 	RaiseBudget(context.Context, *RaiseBudgetRequest) (*RaiseBudgetResponse, error)
 	// ContinueAsNew replaces a leased job with a new generation that has another input and only the unread
 	// signals. Errors: NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned),
-	// InvalidArgument (an attached child is unfinished, or a question is open).
+	// InvalidArgument (an attached child is unfinished).
 	ContinueAsNew(context.Context, *ContinueAsNewRequest) (*ContinueAsNewResponse, error)
 	// SignalOrRegister signals the job that holds a unique key, or registers it with that signal. Errors:
 	// AlreadyExists, Busy (the holder is to be canceled or abandoned), QuotaExceeded.
