@@ -179,12 +179,14 @@ audit-go:
 	$(GOVULNCHECK) ./...
 	$(GOVULNCHECK) -C tools/workflowvet ./...
 
-# The SDK pins no dependency, so this scans the versions that a user would get today.
+# The SDK pins no dependency, so this scans the versions that a user would get today. Without --strict,
+# a package that cannot be looked up would pass. The SDK itself is removed, since PyPI may lack it.
 audit-python:
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
-	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir" pip-audit==2.10.1 && \
-	echo './sdk/python[django,openai-agents,opentelemetry,pydantic-ai,sqlalchemy]' > "$$dir/requirements.txt" && \
-	PYTHONPATH="$$dir" $(PYTHON) -m pip_audit --progress-spinner off --requirement "$$dir/requirements.txt"
+	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir/tool" pip-audit==2.10.1 && \
+	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir/sdk" './sdk/python[django,openai-agents,opentelemetry,pydantic-ai,sqlalchemy]' && \
+	rm -r "$$dir"/sdk/holdfast_sdk* && \
+	PYTHONPATH="$$dir/tool" $(PYTHON) -m pip_audit --strict --progress-spinner off --path "$$dir/sdk"
 
 # The SDK depends on nothing at run time, but its tools build the package, and users copy the example.
 audit-npm:
