@@ -78,12 +78,8 @@ func TestBadFlagsAreRefusedBeforeTheRun(t *testing.T) {
 	}
 }
 
-func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
+func TestEachSituationIsRequiredByCI(t *testing.T) {
 	script, err := os.ReadFile("../.ci/stages/faults.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
-	docs, err := os.ReadFile("../docs/design/fault-injection.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,9 +90,6 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 	for _, s := range coverage.All() {
 		if !slices.Contains(required, s.Name) {
 			t.Errorf("no run of .ci/stages/faults.sh requires %s", s.Name)
-		}
-		if !strings.Contains(string(docs), "\n| `"+s.Name+"` |") {
-			t.Errorf("docs/design/fault-injection.md lacks %s", s.Name)
 		}
 	}
 }

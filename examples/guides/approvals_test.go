@@ -52,7 +52,6 @@ func TestApprovals(t *testing.T) {
 
 func reviewRefunds(ctx context.Context, c *memory.Registry) error {
 	review := func(title string, _ registry.JSON) bool { return title == "Refund order 17?" }
-	// region answer
 	for question, err := range work.Questions(ctx, c, registry.QuestionFilter{Kind: "refund"}) {
 		if err != nil {
 			return err
@@ -62,7 +61,6 @@ func reviewRefunds(ctx context.Context, c *memory.Registry) error {
 			return err
 		}
 	}
-	// endregion
 	return nil
 }
 
@@ -92,10 +90,8 @@ func TestApprovals_AMemberApproves(t *testing.T) {
 		})
 	}
 	worktest.Run(t, setup, func(t *testing.T, r work.Registry) {
-		// region answer-as
 		worktest.AnswerAs(t, r, "oidc/corp/ann@example.com", "group/corp/finance")
 		job, err := work.Submit(t.Context(), r, "payout", 250)
-		// endregion
 		check(t, err)
 		time.Sleep(time.Minute)
 		for question, err := range work.Questions(t.Context(), r.(registry.Questions), registry.QuestionFilter{}) {

@@ -41,7 +41,6 @@ func TestChildJobs_FanOut(t *testing.T) {
 
 func TestChildJobs_Select(t *testing.T) {
 	lookUp := func(ctx context.Context, run *work.Run, query string) (string, error) {
-		// region select
 		child := work.Spawn[string](ctx, run, "search", "search", query)
 		deadline := work.Timer(ctx, run, "deadline", time.Hour)
 		first, err := work.Select(ctx, child, deadline)
@@ -52,7 +51,6 @@ func TestChildJobs_Select(t *testing.T) {
 			return "no result in time", nil
 		}
 		return child.Await(ctx)
-		// endregion
 	}
 	setup := func(w *work.Worker) {
 		handleSearch(w)

@@ -69,7 +69,6 @@ func TestDeployingNewCode_Cutover(t *testing.T) {
 		return "parcel-1", nil
 	}
 	order := func(ctx context.Context, run *work.Run, item string) (string, error) {
-		// region cutover
 		if _, err := work.OnSignal[bool](ctx, run, "paid").Await(ctx); err != nil {
 			return "", err
 		}
@@ -79,7 +78,6 @@ func TestDeployingNewCode_Cutover(t *testing.T) {
 			}
 		}
 		return work.Do(ctx, run, "ship", ship)
-		// endregion
 	}
 
 	worktest.Run(t, handling("order", order), func(t *testing.T, r work.Registry) {

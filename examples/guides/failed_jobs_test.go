@@ -53,7 +53,6 @@ func TestFailedJobs_FailureHandler(t *testing.T) {
 	must(db.Exec(`CREATE TABLE videos (id integer, job_id text, status text, error text)`))
 	must(db.Exec(`INSERT INTO videos VALUES (17, 'first', 'processing', ''), (18, 'newer', 'processing', '')`))
 	worktest.Run(t, func(w *work.Worker) {
-		// region failure-handler
 		work.HandleFailure(w, "transcode-failed", func(ctx context.Context, run *work.Run, failed work.FailedJob[int]) error {
 			_, err := work.Do(ctx, run, "mark failed", func(ctx context.Context) (bool, error) {
 				_, err := db.ExecContext(ctx, `UPDATE videos SET status = 'failed', error = $1
@@ -62,14 +61,11 @@ func TestFailedJobs_FailureHandler(t *testing.T) {
 			})
 			return err
 		}, work.HandlerVersion(1))
-		// endregion
 	}, func(t *testing.T, c work.Registry) {
 		ctx := t.Context()
 		for video, jobID := range map[int]string{17: "first", 18: "older"} {
-			// region failure-handler
 			_, err := work.Submit(ctx, c, "transcode", video,
 				work.ID(jobID), work.Timeout(time.Minute), work.OnFailure("transcode-failed"))
-			// endregion
 			check(t, err)
 			time.Sleep(2 * time.Minute)
 		}

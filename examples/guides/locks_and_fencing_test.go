@@ -28,11 +28,9 @@ func TestLocks_SerialKeyAndFence(t *testing.T) {
 	}
 	worktest.Run(t, func(w *work.Worker) {
 		work.HandleWith(w, "rebuild", func(ctx context.Context, run *work.Run, _ string) (bool, error) {
-			// region fence
 			return work.Do(ctx, run, "write", func(ctx context.Context) (bool, error) {
 				return write(ctx, run.ID(), run.Lease().Fence().FencingToken)
 			})
-			// endregion
 		}, work.HandlerVersion(1))
 	}, func(t *testing.T, c work.Registry) {
 		ctx, index := t.Context(), "products"
@@ -84,13 +82,11 @@ func TestLocks_Lock(t *testing.T) {
 }
 
 func backUpOrGiveUp(ctx context.Context, c registry.Registry, backUp func(context.Context) error) error {
-	// region limit-wait
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	giveUp := time.AfterFunc(5*time.Second, cancel)
 	lease, err := client.Lock(ctx, c, "nightly", 30*time.Second)
 	giveUp.Stop()
-	// endregion
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,6 @@ func showStaleOwner(ctx context.Context, c registry.Registry, id string) error {
 }
 
 func showGrants(ctx context.Context, c registry.Registry, id string) error {
-	// region grants
 	chat := registry.SessionScope{SessionID: "chat-1"}
 	if _, err := c.GrantHandle(ctx, chat, id, registry.ProcessHandleDescriptor{}); err != nil {
 		return err
@@ -88,7 +87,6 @@ func showGrants(ctx context.Context, c registry.Registry, id string) error {
 	for _, grant := range grants.Items {
 		fmt.Println(grant.Record.ID, grant.Record.Status.State)
 	}
-	// endregion
 	return nil
 }
 
@@ -125,7 +123,6 @@ func Example_registryWorker() {
 }
 
 func awaitApproval(ctx context.Context, c *memory.Registry, lease *client.Lease, id string) error {
-	// region wait
 	wait := registry.WaitState{Kind: registry.WaitSignal, Name: "approve", EventType: "signal.approve", Ordinal: 1}
 	if _, err := lease.SetProcessWait(ctx, wait); err != nil {
 		return err
@@ -134,7 +131,6 @@ func awaitApproval(ctx context.Context, c *memory.Registry, lease *client.Lease,
 		return err
 	}
 	_, err := lease.ClearProcessWait(ctx)
-	// endregion
 	return err
 }
 

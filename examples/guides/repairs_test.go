@@ -29,7 +29,6 @@ func TestRepairs_SecondMap(t *testing.T) {
 		return true, nil
 	}
 	worktest.Run(t, func(w *work.Worker) {
-		// region second-map
 		work.HandleWorkflow(w, "import", func(ctx context.Context, run *work.Run, files []string) (any, error) {
 			texts, err := work.Map(ctx, run, "files", files, 8, func(ctx context.Context, file string) (*string, error) {
 				text, err := work.Do(ctx, run, "read", func(context.Context) (*string, error) { return read(file) })
@@ -52,7 +51,6 @@ func TestRepairs_SecondMap(t *testing.T) {
 			}
 			return nil, err
 		})
-		// endregion
 	}, func(t *testing.T, c work.Registry) {
 		ctx := t.Context()
 		id := must(work.Submit(ctx, c, "import", []string{"a.pdf", "b.pdf", "c.pdf"})).ID

@@ -61,7 +61,6 @@ func TestTrialLastsThreeDays(t *testing.T) {
 	})
 }
 
-// region approval
 func handleRefunds(w *work.Worker) {
 	work.HandleWorkflow(w, "refund", func(ctx context.Context, run *work.Run, cents int) (bool, error) {
 		return work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, work.Prompt{}).Await(ctx)
@@ -90,9 +89,7 @@ func TestRefundIsApproved(t *testing.T) {
 	})
 }
 
-// endregion
 
-// region kills
 func TestOrderIsPaidOnce(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		payments := map[string]int{} // outlives the worker
@@ -108,4 +105,3 @@ func TestOrderIsPaidOnce(t *testing.T) {
 	})
 }
 
-// endregion

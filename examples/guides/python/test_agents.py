@@ -108,7 +108,6 @@ async def test_an_agent_refunds_once_after_its_approval(kind: str) -> None:
     assert "".join([chunk.text async for chunk in app.follow(job, "answer")]) == "Done."
 
 
-# region limits
 durability = HoldfastDurability[None](model_steps={"limit_keys": ["openai"], "timeout": 120})
 researcher = pydantic_ai.Agent(model, name="researcher", capabilities=[durability])
 
@@ -118,7 +117,6 @@ async def research(run: Run, topic: str) -> str:
     return (await researcher.run(topic)).output
 
 
-# endregion
 
 
 async def test_a_budget_limits_an_agent() -> None:

@@ -29,7 +29,6 @@ async def draft(run: Run, name: str, prompt: str) -> str:
 
 @app.workflow("research")
 async def research(run: Run, topic: str) -> list[str]:
-    # region exhausted
     drafts = []
     try:
         for i in range(5):
@@ -38,7 +37,6 @@ async def research(run: Run, topic: str) -> list[str]:
         if error.code != "budget_exhausted":
             raise
     return drafts
-    # endregion
 
 
 async def test_exhausted() -> None:

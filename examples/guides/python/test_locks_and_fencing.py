@@ -17,9 +17,7 @@ async def write(job_id: str, token: int) -> int:
 
 @app.job("rebuild", version=1)
 async def rebuild(run: Run, index: str) -> int:
-    # region fence
     return await run.step("write", write, run.job_id, run.fencing_token)
-    # endregion
 
 
 async def test_serial_key_and_fence() -> None:

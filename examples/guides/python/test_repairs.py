@@ -69,14 +69,12 @@ async def mark_failed(run: Run, failed: FailedJob[int]) -> None:
     await run.step("mark failed", execute, query, failed.error_message, failed.id)
 
 
-# region marked-row
 @app.workflow("transcode", timeout=3600, on_failure=mark_failed)
 async def transcode(run: Run, video: int) -> None:
     await run.step("convert", convert, video)
     query = """UPDATE videos SET status = 'ready', error = NULL
                WHERE job_id = ? AND status IN ('processing', 'failed')"""
     await run.step("mark ready", execute, query, run.job_id)
-    # endregion
 
 
 async def test_a_repair_updates_a_row_that_was_marked_as_failed() -> None:

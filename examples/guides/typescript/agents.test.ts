@@ -62,13 +62,11 @@ const support = app.workflow("support", async (run, request: string) => {
 });
 // endregion
 
-// region limits
 const spending = { budget: { tokens: 100_000 }, cancelOverBudget: true };
 const research = app.workflow("research", spending, async (run, topic: string) => {
   const ai = durable(run, { modelSteps: { limitKeys: ["openai"], timeoutMs: 120_000 } });
   return (await ai.generateText({ model, prompt: topic })).text;
 });
-// endregion
 
 const reply = app.workflow("reply", async (run, prompt: string) => {
   const stop = new AbortController();

@@ -52,12 +52,10 @@ test("one refund is approved, and one rejected", async () => {
   const large = await processRefund.submit({ order: "18", cents: 90_000 });
   await suspended(app, small.id);
   await suspended(app, large.id);
-  // region answer
   for await (const question of app.questions({ kind: "refund" })) {
     const approved = await review(question.title, question.payload);
     await app.answer(question, approved);
   }
-  // endregion
   assert.equal(await processRefund.result(small.id), "refunded 250");
   assert.equal(await processRefund.result(large.id), "rejected");
 });
@@ -72,10 +70,8 @@ test("a member of the group approves", async (t) => {
   const groupPayout = payouts.workflow("payout", (run) =>
     run.ask("approve", { schema: Boolean, approvers: ["group/corp/finance"], withinMs: 3 * 24 * 3_600_000 }),
   );
-  // region answer-as
   const answerAs = ["oidc/corp/ann@example.com", "group/corp/finance"];
   const cluster = await startCluster({ timeSkipping: true, answerAs });
-  // endregion
   t.after(() => cluster.stop());
   cluster.work(payouts);
 

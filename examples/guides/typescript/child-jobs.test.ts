@@ -19,14 +19,12 @@ const research = app.workflow("research", (run, queries: string[]) => {
 // endregion
 
 const lookup = app.workflow("lookup", async (run, query: string) => {
-  // region select
   const first = await run.select({
     child: run.spawn("search", search, query),
     deadline: run.timer("deadline", 3_600_000),
   });
   if (first.key === "deadline") return "no result in time";
   return first.value;
-  // endregion
 });
 
 const booking = app.workflow("booking", { cleanupTimeoutMs: 600_000 }, async (run, room: string) => {

@@ -36,11 +36,9 @@ const order = app.workflow("order", { version: 2 }, async (run, item: string) =>
 let cutover = new Date("2100-01-01T00:00:00Z");
 
 const delivery = app.workflow("delivery", async (run, item: string) => {
-  // region cutover
   await run.waitFor("paid");
   if (run.now() >= cutover) await run.step("check fraud", () => checkFraud(item));
   await run.step("ship", () => ship(item));
-  // endregion
 });
 
 work(app);

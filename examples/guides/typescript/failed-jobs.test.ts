@@ -23,7 +23,6 @@ function convert(file: string): never {
   throw new PermanentError("bad_codec", `cannot read ${file}`);
 }
 
-// region failure-handler
 const markFailed = app.failureHandler("transcode-failed", { version: 1 }, async (run, failed) => {
   // The job's ID protects a row that a newer job has taken over.
   const sql = "UPDATE videos SET status = 'failed', error = $1 WHERE job_id = $2 AND status = 'processing'";
@@ -33,7 +32,6 @@ const markFailed = app.failureHandler("transcode-failed", { version: 1 }, async 
 });
 
 const transcode = app.job("transcode", { onFailure: markFailed }, (_run, file: string) => convert(file));
-// endregion
 
 work(app);
 

@@ -16,9 +16,7 @@ async function write(jobId: string, token: number): Promise<number> {
 }
 
 const rebuild = app.job<string, number>("rebuild", { version: 1 }, (run) => {
-  // region fence
   return run.step("write", () => write(run.id, run.fencingToken));
-  // endregion
 });
 
 work(app);

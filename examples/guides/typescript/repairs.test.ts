@@ -14,7 +14,6 @@ function read(file: string): string {
 
 const publish = (text: string) => published.push(text);
 
-// region second-map
 const importFiles = app.workflow("import", async (run, files: string[]) => {
   async function tryRead(file: string) {
     try {
@@ -33,7 +32,6 @@ const importFiles = app.workflow("import", async (run, files: string[]) => {
   await run.map("texts", texts, publishIfRead, { limit: 8 });
   if (texts.includes(null)) throw new PermanentError("incomplete");
 });
-// endregion
 
 work(app);
 

@@ -43,7 +43,6 @@ test("a trial lasts three days", async (t) => {
   assert.equal(await trial.result(job.id), "expired"); // skips the third day
 });
 
-// region approval
 const refund = app.workflow("refund", async (run) => {
   return await run.ask("approve", { schema: Boolean, withinMs: 3 * 24 * 3_600_000 });
 });
@@ -60,9 +59,7 @@ test("a refund is approved", async (t) => {
   }
   assert.equal(await refund.result(job.id), true);
 });
-// endregion
 
-// region kills
 test("an order is paid once", async () => {
   await runWithKills(app, async () => {
     payments.clear();
@@ -71,4 +68,3 @@ test("an order is paid once", async () => {
     assert.equal(payments.size, 1);
   });
 });
-// endregion

@@ -7,13 +7,11 @@ import { work } from "./support.js";
 
 const app = new Holdfast();
 
-// region schema
 const Meeting = z.object({ topic: z.string(), start: z.coerce.date() });
 
 const invite = app.job("invite", { input: Meeting, attempts: 5 }, (_run, meeting) => {
   return `${meeting.topic} in ${meeting.start.getUTCFullYear()}`; // start is a Date again
 });
-// endregion
 
 const download = app.job("download", { version: 1 }, (run, url: string) => {
   // region signal
@@ -85,9 +83,7 @@ test("signal", async () => {
 });
 
 test("execute", async () => {
-  // region execute
   const text = await app.execute(invite, { topic: "Launch", start: new Date("2030-05-01") });
-  // endregion
   assert.equal(text, "Launch in 2030");
 });
 

@@ -76,7 +76,6 @@ async def wait_for_last_save(job: str) -> None:
             raise
 
 
-# region submit
 async def submit(message: Message) -> None:
     user, chat = message.user, message.chat
     async with sessions.begin() as session:  # stores both the message and its job, or neither
@@ -91,7 +90,6 @@ async def submit(message: Message) -> None:
         )
 
 
-# endregion
 
 
 async def running_jobs(last: Message) -> list[str]:

@@ -72,8 +72,8 @@ func TestGenerate_ListsEvidenceUnderItsGuarantee(t *testing.T) {
 
 Tests of [G1](../guarantees.md#g1-ordered-gap-free):
 
-* 'fsm.TestA' in [a_test.go](../../fsm/a_test.go)
-* 'test_b' in [test_b.py](../../sdk/test_b.py)
+* ['fsm.TestA'](../../fsm/a_test.go)
+* ['test_b'](../../sdk/test_b.py)
 
 | Check | Property |
 |---|---|
@@ -88,8 +88,8 @@ Tests of [G1](../guarantees.md#g1-ordered-gap-free):
 
 Tests of [G2](../guarantees.md#g2-fencing):
 
-* 'c, twice' in [c.test.ts](../../sdk/c.test.ts)
-* 'test_b' in [test_b.py](../../sdk/test_b.py)
+* ['c, twice'](../../sdk/c.test.ts)
+* ['test_b'](../../sdk/test_b.py)
 
 | Check | Property |
 |---|---|

@@ -20,7 +20,7 @@ func render(guarantees []*guarantee, catalog []mutants.Mutant) string {
 	for _, g := range guarantees {
 		fmt.Fprintf(&page, "\n## %s\n\nTests of [%s](../guarantees.md#%s):\n\n", g.heading, g.id, anchor(g.heading))
 		for _, test := range g.tests {
-			fmt.Fprintf(&page, "* `%s` in [%s](../../%s)\n", qualifiedName(test), path.Base(test.file), test.file)
+			fmt.Fprintf(&page, "* [`%s`](../../%s)\n", qualifiedName(test), test.file)
 		}
 		page.WriteString(checkTable(g))
 		page.WriteString(mutantTable(g, catalog))
