@@ -183,7 +183,7 @@ var groups = []group{{
 	}},
 }, {
 	title:        "Warnings",
-	introduction: "A warning does not stop its job. `holdfast job get` shows its message, and its code is in the worker's log and, from storage format 4, in `holdfast job history`. The filter `--code` does not match warnings, and those of the cluster, such as that of unread signals, have no code.\n\nA [strict job](plain-jobs.md#strict-and-lenient-jobs) can fail instead of getting `value_changed`, `stale_key`, `open_transaction` or `toolset_not_durable`.",
+	introduction: "A warning does not stop its job. `holdfast job get` shows its message, and its code is in the worker's log and in `holdfast job history`. The filter `--code` does not match warnings, and those of the cluster, such as that of unread signals, have no code.\n\nA [strict job](plain-jobs.md#strict-and-lenient-jobs) can fail instead of getting `value_changed`, `stale_key`, `open_transaction` or `toolset_not_durable`.",
 	areWarnings:  true,
 	codes: []code{{
 		name:   "value_changed",
@@ -243,7 +243,7 @@ var groups = []group{{
 		remedy: "Raise `PauseKey` in a step that has the key among its limit keys. In Go, this warning has no code",
 	}, {
 		name: "usage_dropped", only: "Python, TypeScript",
-		cause:  "usage is not counted, because it was reported after its step had finished, in another async context, or before storage format 4",
+		cause:  "usage is not counted, because it was reported after its step had finished, in another async context, or to a cluster that is too old to count it",
 		remedy: "Report it before the step's function returns. In TypeScript, pass the step's argument to `run.reportUsage`",
 	}, {
 		name: "usage_rounded", only: "Python, TypeScript",
