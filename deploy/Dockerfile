@@ -1,6 +1,7 @@
 # An image with only the binary and its licenses. "make image" builds it from the dist directory.
 FROM scratch
 ARG TARGETARCH
+LABEL org.opencontainers.image.source=https://github.com/holdfast-registry/holdfast
 COPY holdfast-linux-${TARGETARCH} /usr/local/bin/holdfast
 COPY holdfast_linux_${TARGETARCH}.licenses.txt /usr/share/doc/holdfast/licenses.txt
 # A volume mounted here inherits this ownership.

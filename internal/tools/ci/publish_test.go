@@ -17,7 +17,7 @@ import (
 const publisher = `#!/usr/bin/env bash
 case "${0##*/} $1" in
 "buildah build") find "${!#}" -type f -perm 755 -printf 'executable %f\n' | sort ;;
-"buildah manifest") printf sha256:abc >"${@: -3:1}" ;;
+"buildah manifest") [[ $* != *--digestfile* ]] || printf %s "${DIGEST-sha256:abc}" >"${@: -3:1}" ;;
 "helm package") grep ^image: "$2/values.yaml" ;;
 esac
 [ "$1" = view ] || exec echo "${0##*/} $*"
@@ -52,7 +52,7 @@ func TestPublish(t *testing.T) {
 		},
 		"npm, dependencies first": {
 			target: "npm",
-			prints: "npm publish ./holdfast_server_linux_x64.tgz --tag latest\nnpm publish ./holdfast_server.tgz --tag latest\nnpm publish ./holdfast_sdk.tgz --tag latest\n",
+			prints: "npm publish ./holdfast_sdk.tgz --tag latest\nnpm publish ./holdfast_server_linux_x64.tgz --tag latest\nnpm publish ./holdfast_server.tgz --tag latest\n",
 		},
 		"npm, a second time": {
 			target: "npm",
@@ -62,6 +62,7 @@ func TestPublish(t *testing.T) {
 		"PyPI":                  {target: "pypi", prints: "uv publish ./holdfast_sdk-1.whl ./holdfast_server-1.whl\n"},
 		"image can be executed": {target: "image", prints: "executable holdfast-linux-amd64\nexecutable holdfast-linux-arm64\nbuildah build --format docker --platform linux/arm64"},
 		"image has a digest":    {target: "image", prints: " docker://example.com/owner/holdfast:1.2.3\nname=example.com/owner/holdfast\ndigest=sha256:abc\n"},
+		"push fails silently":   {target: "image", env: []string{"DIGEST="}, fails: true, prints: "holdfast:1.2.3 has failed"},
 		"chart names the image": {target: "chart", prints: "image: example.com/owner/holdfast:1.2.3\nhelm package"},
 		"chart":                 {target: "chart", prints: "/holdfast-1.2.3.tgz oci://example.com/owner/charts\n"},
 		"no namespace":          {target: "image", env: []string{"OCI_NAMESPACE="}, fails: true, prints: "set OCI_NAMESPACE"},
