@@ -89,7 +89,6 @@ func TestRefundIsApproved(t *testing.T) {
 	})
 }
 
-
 func TestOrderIsPaidOnce(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		payments := map[string]int{} // outlives the worker
@@ -104,4 +103,3 @@ func TestOrderIsPaidOnce(t *testing.T) {
 		}
 	})
 }
-
