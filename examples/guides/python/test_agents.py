@@ -117,8 +117,6 @@ async def research(run: Run, topic: str) -> str:
     return (await researcher.run(topic)).output
 
 
-
-
 async def test_a_budget_limits_an_agent() -> None:
     job = await app.submit(research, "buses")
     assert await app.result(job) == "Done."

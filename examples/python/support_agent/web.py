@@ -90,8 +90,6 @@ async def submit(message: Message) -> None:
         )
 
 
-
-
 async def running_jobs(last: Message) -> list[str]:
     with suppress(ClusterError):  # retention may have deleted the job
         await db.delivered(last.job, timeout=30)
