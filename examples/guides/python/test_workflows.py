@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from holdfast_sdk import Holdfast, Job, JobFailedError, PermanentError, Run
+from holdfast_sdk import Holdfast, Job, JobFailedError, PermanentError, Run, StepError
 from holdfast_sdk.testing import Cluster, find_binary
 
 app = Holdfast()
@@ -82,7 +82,7 @@ async def trip(run: Run, order: Order) -> str:
                 bookings.create_task(run.step("flight", book_flight, order))
                 bookings.create_task(run.step("hotel", book_hotel, order))
             return await run.wait_for("confirmed", str)
-    except (ExceptionGroup, TimeoutError, asyncio.CancelledError):
+    except (StepError, ExceptionGroup, TimeoutError, asyncio.CancelledError):
         with run.cleanup():  # runs even if the job is canceled
             await run.step("release", release, order)  # harmless if nothing was booked
         raise
