@@ -27,7 +27,7 @@ var edits = []edit{
 	// Clocks and garbage collection.
 	{file: "runtime/sema.go", function: "func internal_sync_nanotime(", new: "if b := getg().bubble; b != nil { return b.now }"},
 	{file: "runtime/time.go", function: "func time_runtimeNow(", new: "if getg().bubble == nil { return simEpoch, 0, 0 }"},
-	{file: "runtime/synctest.go", old: "bubble.now = next", new: "simCollect(bubble); bubble.now = next"},
+	{file: "runtime/synctest.go", old: "bubble.now = next", new: "simCollect(bubble); sim.operations = 0; bubble.now = next"},
 	{file: "runtime/mcleanup.go", function: "func AddCleanup[", new: "if getg().bubble != nil { return Cleanup{} }"},
 
 	// Randomness and the order of maps.

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// These tests do not read the installed toolchain, so that they pass with any. The stage simulation of
-// .ci/run tests the edits.
+// These tests do not read the installed toolchain, so that they pass with any. spin_test.go and the
+// stage simulation of .ci/run test the edits.
 
 func TestCheck_SaysWhatToInstall(t *testing.T) {
 	for _, test := range []struct{ version, system, root, want string }{

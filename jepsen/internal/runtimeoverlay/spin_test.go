@@ -1,0 +1,58 @@
+//go:build slow && !race
+
+package runtimeoverlay
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/jepsen/variant"
+)
+
+func TestOverlay_LoopThatNeverBlocks(t *testing.T) {
+	binary := buildWithOverlay(t, "./testdata/spin")
+	run := func(test string) (string, error) {
+		cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.run="+test)
+		cmd.Env = []string{"GOMAXPROCS=1"}
+		output, err := cmd.CombinedOutput()
+		return string(output), err
+	}
+
+	output, err := run("TestWaitForGoroutine")
+	if err != nil || !strings.Contains(output, "--- PASS") {
+		t.Errorf("a loop that waits for another goroutine must be preempted, got %v:\n%s", err, output)
+	}
+
+	output, err = run("TestWaitForClock")
+	if !strings.Contains(output, "fatal error: simulation: the clock has stopped") || !strings.Contains(output, "spin.spinUntil") {
+		t.Errorf("a loop that waits for the clock must end the run with its stack, got %v:\n%s", err, output)
+	}
+}
+
+// buildWithOverlay returns the path of a package's test binary.
+func buildWithOverlay(t *testing.T, pkg string) string {
+	toolchain, err := Installed(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := toolchain.Check(); err != nil {
+		t.Skip(err) // an upgrade of Go need not wait for the overlay
+	}
+	edits, err := toolchain.Edits()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	overlay, err := variant.Overlay(dir, edits)
+	if err != nil {
+		t.Fatal(err)
+	}
+	binary := filepath.Join(dir, "overlay.test")
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", overlay, "-o", binary, pkg)
+	if output, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", pkg, err, output)
+	}
+	return binary
+}

@@ -1,0 +1,49 @@
+// Package spin has loops that never block. The tests of runtimeoverlay build it with the overlay.
+package spin
+
+import (
+	"runtime"
+	"runtime/debug"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// simulate runs body without random yields, as a quarter of all seeds do.
+func simulate(t *testing.T, body func()) {
+	debug.SetGCPercent(-1)
+	runtime.StartSimulation(1, int64(time.Minute))
+	synctest.Test(t, func(*testing.T) { body() })
+}
+
+func spinUntil(done <-chan struct{}) {
+	var never chan struct{}
+	for {
+		select {
+		case <-done:
+			return
+		case <-never:
+		default:
+		}
+	}
+}
+
+// Together the rounds exceed the limit of operations, which applies to each instant.
+func TestWaitForGoroutine(t *testing.T) {
+	simulate(t, func() {
+		for range 200 {
+			done := make(chan struct{})
+			go close(done)
+			spinUntil(done)
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestWaitForClock(t *testing.T) {
+	simulate(t, func() {
+		done := make(chan struct{})
+		time.AfterFunc(time.Second, func() { close(done) })
+		spinUntil(done)
+	})
+}
