@@ -3,10 +3,12 @@
 package runtimeoverlay
 
 import (
+	"context"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
@@ -14,7 +16,10 @@ import (
 func TestOverlay_LoopThatNeverBlocks(t *testing.T) {
 	binary := buildWithOverlay(t, "./testdata/spin")
 	run := func(test string) (string, error) {
-		cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.run="+test)
+		// A process that spins cannot enforce its own -test.timeout.
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run="+test)
 		cmd.Env = []string{"GOMAXPROCS=1"}
 		output, err := cmd.CombinedOutput()
 		return string(output), err
@@ -26,8 +31,10 @@ func TestOverlay_LoopThatNeverBlocks(t *testing.T) {
 	}
 
 	output, err = run("TestWaitForClock")
-	if !strings.Contains(output, "fatal error: simulation: the clock has stopped") || !strings.Contains(output, "spin.spinUntil") {
-		t.Errorf("a loop that waits for the clock must end the run with its stack, got %v:\n%s", err, output)
+	for _, want := range []string{"fatal error: simulation: the clock has stopped", "spin.spinUntil", "spin.closeAfterSleep"} {
+		if !strings.Contains(output, want) {
+			t.Fatalf("a loop that waits for the clock must end the run and print %q, got %v:\n%s", want, err, output)
+		}
 	}
 }
 

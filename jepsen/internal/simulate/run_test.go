@@ -19,6 +19,7 @@ func TestRunSeed_ProcessThatEndsBadly(t *testing.T) {
 		{`echo '2.0 VIOLATION: <b>' >>trace.log; kill -KILL $$`, "FAILED after 2s, hash "},
 		{`kill -KILL $$`, "inconclusive: signal: killed"},
 		{`echo 'fatal error: runtime: out of memory' >&2; exit 2`, "inconclusive: fatal error"},
+		{`echo 'fatal error: simulation: the clock has stopped' >&2; exit 2`, "inconclusive: fatal error"},
 		{`echo '2.0 VIOLATION: no space left on device' >>trace.log; exit 1`, "inconclusive: no space"},
 		{`exit 0`, "inconclusive: open "},
 	} {

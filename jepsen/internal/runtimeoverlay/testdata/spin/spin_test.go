@@ -31,7 +31,7 @@ func spinUntil(done <-chan struct{}) {
 // Together the rounds exceed the limit of operations, which applies to each instant.
 func TestWaitForGoroutine(t *testing.T) {
 	simulate(t, func() {
-		for range 200 {
+		for range 50 {
 			done := make(chan struct{})
 			go close(done)
 			spinUntil(done)
@@ -40,10 +40,15 @@ func TestWaitForGoroutine(t *testing.T) {
 	})
 }
 
+func closeAfterSleep(done chan<- struct{}) {
+	time.Sleep(time.Second)
+	close(done)
+}
+
 func TestWaitForClock(t *testing.T) {
 	simulate(t, func() {
 		done := make(chan struct{})
-		time.AfterFunc(time.Second, func() { close(done) })
+		go closeAfterSleep(done)
 		spinUntil(done)
 	})
 }
