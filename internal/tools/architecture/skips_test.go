@@ -15,8 +15,9 @@ var maySkip = []string{
 	"internal/testkit/prereqtest/prereqtest.go",
 	"internal/testkit/release/releasetest/releasetest.go", // writes files on request, and selects releases
 	"internal/testkit/slowtest/slowtest.go",
-	"registry/json_canonical_test.go", // a generated case that does not apply
-	"transport/peer_client_test.go",   // another process took the port
+	"jepsen/internal/runtimeoverlay/spin_test.go", // the stage simulation reports an unsupported Go
+	"registry/json_canonical_test.go",             // a generated case that does not apply
+	"transport/peer_client_test.go",               // another process took the port
 }
 
 func TestSkipsGoThroughPrereq(t *testing.T) {
