@@ -17,18 +17,16 @@ func simulate(t *testing.T, body func()) {
 }
 
 func spinUntil(done <-chan struct{}) {
-	var never chan struct{}
 	for {
 		select {
 		case <-done:
 			return
-		case <-never:
 		default:
 		}
 	}
 }
 
-// Together the rounds exceed the limit of operations, which applies to each instant.
+// The rounds together exceed simMaxOperations, so the test fails unless each instant has its own count.
 func TestWaitForGoroutine(t *testing.T) {
 	simulate(t, func() {
 		for range 50 {
