@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,9 @@ import (
 
 // electionJitter keeps followers from campaigning at the same moment and splitting the vote.
 const electionJitter = 25 * time.Millisecond
+
+// preVoteMark precedes the candidate's address in the pre-vote requests that Raft sees.
+const preVoteMark = "pre-vote of "
 
 // elections decides when this node campaigns, and which vote requests Raft sees.
 type elections struct {
@@ -68,13 +72,10 @@ func (e *elections) watchLeader(announce func()) {
 func (e *elections) withoutSilentLeader(request any) any {
 	switch asked := request.(type) {
 	case *raft.RequestPreVoteRequest:
-		if e.leaderIsSilent() {
-			// Raft grants a pre-vote to the node that it considers the leader.
-			leader, _ := e.raft.LeaderWithID()
-			free := *asked
-			free.Addr = []byte(leader)
-			return &free
-		}
+		// An append that Raft is still handling may change the leader, so DecodePeer decides later.
+		marked := *asked
+		marked.Addr = append([]byte(preVoteMark), asked.Addr...)
+		return &marked
 	case *raft.RequestVoteRequest:
 		if e.leaderIsSilent() {
 			// Raft grants a vote during a leadership transfer.
@@ -84,6 +85,19 @@ func (e *elections) withoutSilentLeader(request any) any {
 		}
 	}
 	return request
+}
+
+// DecodePeer implements [raft.Transport]. Raft grants a pre-vote to the node that it considers the
+// leader, so a candidate gets the address of a silent leader. Raft decodes the address in its main
+// loop, where the leader cannot change before the comparison.
+func (w *watchedTransport) DecodePeer(encoded []byte) raft.ServerAddress {
+	encoded, isPreVote := bytes.CutPrefix(encoded, []byte(preVoteMark))
+	if isPreVote && w.elections.leaderIsSilent() {
+		if leader, _ := w.raft.LeaderWithID(); leader != "" {
+			return leader
+		}
+	}
+	return w.Transport.DecodePeer(encoded)
 }
 
 // leaderIsSilent also applies to a candidate: the target of a leadership transfer stays one when it hears
