@@ -72,13 +72,14 @@ func (e *elections) watchLeader(announce func()) {
 func (e *elections) withoutSilentLeader(request any) any {
 	switch asked := request.(type) {
 	case *raft.RequestPreVoteRequest:
-		// An append that Raft is still handling may change the leader, so DecodePeer decides later.
+		// An append that Raft is still handling may change the leader, so every request is marked,
+		// and DecodePeer decides later.
 		marked := *asked
 		marked.Addr = append([]byte(preVoteMark), asked.Addr...)
 		return &marked
 	case *raft.RequestVoteRequest:
 		if e.leaderIsSilent() {
-			// Raft grants a vote during a leadership transfer.
+			// Raft grants a vote during a leadership transfer, whoever the leader is by then.
 			free := *asked
 			free.LeadershipTransfer = true
 			return &free
@@ -87,9 +88,12 @@ func (e *elections) withoutSilentLeader(request any) any {
 	return request
 }
 
-// DecodePeer implements [raft.Transport]. Raft grants a pre-vote to the node that it considers the
-// leader, so a candidate gets the address of a silent leader. Raft decodes the address in its main
-// loop, where the leader cannot change before the comparison.
+// DecodePeer implements [raft.Transport]. For a marked pre-vote request, it returns the leader's
+// address if the leader is silent, because Raft denies every other candidate. Raft's log messages
+// then name the leader as the candidate.
+//
+// Raft 1.7.3 neither stores nor sends the marked address. It calls DecodePeer in its main loop,
+// where the leader cannot change before the comparison.
 func (w *watchedTransport) DecodePeer(encoded []byte) raft.ServerAddress {
 	encoded, isPreVote := bytes.CutPrefix(encoded, []byte(preVoteMark))
 	if isPreVote && w.elections.leaderIsSilent() {

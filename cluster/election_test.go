@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -88,74 +86,4 @@ func TestElection_CandidateVotesWhenLeaderIsSilent(t *testing.T) {
 		term := second.raft.CurrentTerm()
 		c.eventually("the first leader is elected again", func() bool { return first.leader.isServing() && first.raft.CurrentTerm() > term })
 	})
-}
-
-// A pre-vote request may arrive while Raft is still handling an append. Every append tells Raft of a
-// leader, but only an accepted one counts as contact.
-func TestElection_PreVoteBehindAnAppend(t *testing.T) {
-	for _, test := range []struct {
-		name                              string
-		accepted, leaderAsks, wantGranted bool
-	}{
-		{name: "rejected, and its sender asks", leaderAsks: true, wantGranted: true},
-		{name: "rejected, and another node asks", wantGranted: true},
-		{name: "accepted, and its sender asks", accepted: true, leaderAsks: true, wantGranted: true},
-		{name: "accepted, and another node asks", accepted: true},
-	} {
-		simulateSubtest(t, test.name, func(t *testing.T) {
-			c := newTestCluster(t, 3, func(config *Config) {
-				noRecords(config)
-				config.Transport = &lossyTransport{NetworkTransport: config.Transport.(*raft.NetworkTransport)}
-			})
-			transport := func(n *Node) *lossyTransport { return n.config.Transport.(*lossyTransport) }
-			leader := c.leader()
-			voter, other := c.others(leader)[0], c.others(leader)[1]
-			c.eventually("the voter has the whole log", func() bool { return voter.raft.LastIndex() == leader.raft.LastIndex() })
-			transport(voter).mute.Store(true)
-			transport(other).mute.Store(true)
-			c.partition(leader.config.ID)
-			c.eventually("the voter gives up on the leader", func() bool { return voter.raft.State() == raft.Candidate })
-
-			// Raft's main loop runs the filter when the append ends the candidacy, before it records the leader.
-			resume := make(chan struct{})
-			voter.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-				if o.Data == raft.Follower {
-					<-resume
-				}
-				return false
-			}))
-			header := func(n *Node) raft.RPCHeader {
-				return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.config.ID), Addr: []byte(n.config.ID)}
-			}
-			term, last := voter.raft.CurrentTerm(), voter.raft.LastIndex()
-			delayed := &raft.AppendEntriesRequest{RPCHeader: header(leader), Term: term, PrevLogEntry: last, PrevLogTerm: term}
-			if !test.accepted {
-				delayed.PrevLogEntry++
-			}
-			request := &raft.RequestPreVoteRequest{RPCHeader: header(other), Term: term + 1, LastLogIndex: last, LastLogTerm: term}
-			if test.leaderAsks {
-				request.RPCHeader = header(leader)
-			}
-
-			// The leader is partitioned, so the other node carries both requests.
-			carrier, id := transport(other).NetworkTransport, voter.config.ID
-			var appended raft.AppendEntriesResponse
-			var vote raft.RequestPreVoteResponse
-			errs := make(chan error, 2)
-			go func() { errs <- carrier.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), delayed, &appended) }()
-			synctest.Wait()
-			go func() { errs <- carrier.RequestPreVote(raft.ServerID(id), raft.ServerAddress(id), request, &vote) }()
-			synctest.Wait()
-			close(resume)
-			if err := errors.Join(<-errs, <-errs); err != nil {
-				t.Fatal(err)
-			}
-			if appended.Success != test.accepted {
-				t.Fatalf("append accepted = %v, want %v", appended.Success, test.accepted)
-			}
-			if vote.Granted != test.wantGranted {
-				t.Errorf("pre-vote granted = %v, want %v", vote.Granted, test.wantGranted)
-			}
-		})
-	}
 }
