@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ type preVoteCluster struct {
 func newPreVoteCluster(t *testing.T) *preVoteCluster {
 	c := &preVoteCluster{testCluster: newTestCluster(t, 3, func(config *Config) {
 		noRecords(config)
+		steady(config)
 		config.Transport = &lossyTransport{NetworkTransport: config.Transport.(*raft.NetworkTransport)}
 	})}
 	c.first = c.leader()
@@ -71,11 +73,15 @@ func (c *preVoteCluster) appendAfter(index uint64) <-chan bool {
 }
 
 // pauseVoterAt blocks the voter's main loop at the first matching observation, until resume is closed.
-func (c *preVoteCluster) pauseVoterAt(matches func(data any) bool) (paused, resume chan struct{}) {
-	paused, resume = make(chan struct{}), make(chan struct{})
+func (c *preVoteCluster) pauseVoterAt(matches func(data any) bool) (isPaused func() bool, resume chan struct{}) {
+	var paused atomic.Bool
+	resume = make(chan struct{})
 	pause := sync.OnceFunc(func() {
-		close(paused)
-		<-resume
+		paused.Store(true)
+		select {
+		case <-resume:
+		case <-c.t.Context().Done():
+		}
 	})
 	c.voter.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if matches(o.Data) {
@@ -83,12 +89,12 @@ func (c *preVoteCluster) pauseVoterAt(matches func(data any) bool) (paused, resu
 		}
 		return false
 	}))
-	return paused, resume
+	return paused.Load, resume
 }
 
-// A pre-vote request may arrive while Raft is still handling an append. Every append tells Raft of a
-// leader, but only an accepted one counts as contact.
-func TestPreVote_BehindAnAppend(t *testing.T) {
+// A pre-vote request may arrive while Raft is still handling an append. Even a rejected append sets
+// Raft's leader, but only an accepted one counts as contact.
+func TestPreVote_DuringAnAppend(t *testing.T) {
 	for _, test := range []struct {
 		name                              string
 		accepted, senderAsks, wantGranted bool
@@ -111,11 +117,11 @@ func TestPreVote_BehindAnAppend(t *testing.T) {
 			c.eventually("the voter gives up on the leader", func() bool { return c.voter.raft.State() == raft.Candidate })
 
 			// The append ends the voter's candidacy before Raft records the leader.
-			paused, resume := c.pauseVoterAt(func(data any) bool { return data == raft.Follower })
+			isPaused, resume := c.pauseVoterAt(func(data any) bool { return data == raft.Follower })
 			accepted := c.appendAfter(previous)
-			<-paused
+			c.eventually("the voter is paused", isPaused)
 			granted := c.preVote(candidate, c.voter)
-			time.Sleep(50 * time.Millisecond) // nothing tells that the request waits for the main loop
+			time.Sleep(50 * time.Millisecond) // no event signals that the request is queued for the main loop
 			close(resume)
 			if got := <-accepted; got != test.accepted {
 				t.Errorf("append accepted = %v, want %v", got, test.accepted)
@@ -130,12 +136,12 @@ func TestPreVote_BehindAnAppend(t *testing.T) {
 func TestPreVote_LeaderFallsSilentAfterTheRequestArrives(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newPreVoteCluster(t)
-		paused, resume := c.pauseVoterAt(func(data any) bool {
+		isPaused, resume := c.pauseVoterAt(func(data any) bool {
 			_, ok := data.(raft.RequestPreVoteRequest)
 			return ok
 		})
 		granted := c.preVote(c.other, c.voter)
-		<-paused
+		c.eventually("the voter is paused", isPaused)
 		c.partition(c.first.config.ID)
 		c.eventually("the leader is silent", c.voter.elections.leaderIsSilent)
 		close(resume)
