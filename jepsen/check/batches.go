@@ -46,12 +46,12 @@ func parts(ops []*history.Op) (all []*history.Op) {
 // batch, and that a batch of unknown outcome has left all of its events or none.
 func checkBatches(v *view) (violations []Violation, checked, _ string) {
 	in := make(map[uint64]*history.Op)
-	batches := make(map[*history.Op][]*history.Op)
+	batches := make(map[int][]*history.Op)
 	for _, o := range v.Ops {
 		if o.Whole == nil {
 			continue
 		}
-		batches[o.Whole] = append(batches[o.Whole], o)
+		batches[o.Whole.Index] = append(batches[o.Whole.Index], o)
 		if o.Outcome == history.OK && o.Info.Revision < o.Whole.Info.Revision {
 			in[o.Info.Revision] = o.Whole
 		}
@@ -66,7 +66,10 @@ func checkBatches(v *view) (violations []Violation, checked, _ string) {
 		}
 	}
 	for _, o := range v.Ops { // in the order of their calls
-		if each := batches[o.Whole]; v.options.Complete && o.Outcome == history.Unknown && len(each) > 0 && each[0] == o {
+		if o.Whole == nil {
+			continue
+		}
+		if each := batches[o.Whole.Index]; v.options.Complete && o.Outcome == history.Unknown && len(each) > 0 && each[0] == o {
 			if found := v.halves(o.Whole, each, last); found != nil {
 				violations = append(violations, *found)
 			}

@@ -17,15 +17,15 @@ type evidence struct {
 	lives map[string][]uint64
 	// leases has the leases of each incarnation.
 	leases map[incarnation][]*registry.ProcessLease
-	// never marks the unknown operations that cannot have taken effect: appends whose event is
-	// missing from the final read of the log.
-	never map[*history.Op]bool
+	// never marks the indexes of unknown operations that cannot have taken effect: appends whose
+	// event is missing from the final read of the log.
+	never map[int]bool
 }
 
 func collect(v *view) *evidence {
 	e := &evidence{
 		events: make(map[string]map[uint64][]*registry.ProcessEvent), lives: make(map[string][]uint64), leases: make(map[incarnation][]*registry.ProcessLease),
-		never: make(map[*history.Op]bool),
+		never: make(map[int]bool),
 	}
 	last := make(map[string]*history.Op)
 	for _, o := range v.judged {
@@ -98,7 +98,7 @@ func (e *evidence) absent(v *view, last map[string]*history.Op) {
 		if !ok || read == nil || read.InvokeNs < o.ReturnNs || v.mayBePruned(appended.ProcessID) {
 			continue
 		}
-		e.never[o] = !slices.ContainsFunc(read.Answer.Events, sameAs(appended))
+		e.never[o.Index] = !slices.ContainsFunc(read.Answer.Events, sameAs(appended))
 	}
 }
 

@@ -27,7 +27,7 @@ type ahead struct {
 	ids map[int]string
 }
 
-func lookAhead(v *view, never map[*history.Op]bool, groups map[uint64][]*history.Op, last uint64) *ahead {
+func lookAhead(v *view, never map[int]bool, groups map[uint64][]*history.Op, last uint64) *ahead {
 	a := &ahead{
 		about: make(map[string][]*history.Op), unknown: make(map[string][]*history.Op), handed: make(map[string][]handedAt),
 		gaps: make([]int, last+1), ids: make(map[int]string, len(v.Ops)),
@@ -49,7 +49,7 @@ func lookAhead(v *view, never map[*history.Op]bool, groups map[uint64][]*history
 	}
 	for _, o := range v.unknown {
 		switch id := a.ids[o.Index]; {
-		case never[o] || onGrants(o.Call):
+		case never[o.Index] || onGrants(o.Call):
 		case id != "":
 			a.unknown[id] = append(a.unknown[id], o)
 		default:

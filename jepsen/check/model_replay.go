@@ -36,7 +36,7 @@ type replay struct {
 	groups map[uint64][]*history.Op
 	last   uint64
 	// twins is the result of twinsOf.
-	twins map[*history.Op]*history.Op
+	twins map[int]*history.Op
 	// returned has, for each revision, the earliest return time of a response with this or a later
 	// revision. The operation that created the revision was invoked before then.
 	returned []int64

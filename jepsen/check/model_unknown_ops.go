@@ -12,10 +12,10 @@ import (
 // unknown returns the worlds in which an unknown operation created the revision.
 func (r *replay) unknown(w *world, revision uint64, group []*history.Op) (made []*world) {
 	for _, o := range r.view.unknown {
-		if w.has(o.Index) || r.evidence.never[o] || o.InvokeNs > r.returned[revision] || !r.inOrder(w, o, revision) || !r.streamed.mayMake(o, revision) {
+		if w.has(o.Index) || r.evidence.never[o.Index] || o.InvokeNs > r.returned[revision] || !r.inOrder(w, o, revision) || !r.streamed.mayMake(o, revision) {
 			continue
 		}
-		if twin := r.twins[o]; twin != nil && !w.has(twin.Index) && !r.over(w, twin) || r.over(w, o) {
+		if twin := r.twins[o.Index]; twin != nil && !w.has(twin.Index) && !r.over(w, twin) || r.over(w, o) {
 			continue
 		}
 		for _, choice := range r.choices(w, o, span{r.position, r.upTo(group)}) {
@@ -49,19 +49,19 @@ func (r *replay) take(w *world, c choice, o *history.Op) *world {
 	return next
 }
 
-// twinsOf maps each unknown operation to the previous one with an identical call. If only one of
-// the two took effect, nothing reveals which. The replay assumes the first, which is possible
-// whenever the second is.
-func twinsOf(unknown []*history.Op, never map[*history.Op]bool) map[*history.Op]*history.Op {
-	twins := make(map[*history.Op]*history.Op)
+// twinsOf maps the index of each unknown operation to the previous one with an identical call. If
+// only one of the two took effect, nothing reveals which. The replay assumes the first, which is
+// possible whenever the second is.
+func twinsOf(unknown []*history.Op, never map[int]bool) map[int]*history.Op {
+	twins := make(map[int]*history.Op)
 	last := make(map[string]*history.Op)
 	for _, o := range unknown { // in invocation order
-		if never[o] {
+		if never[o.Index] {
 			continue
 		}
 		key := model.Name(o.Call) + jsonText(o.Call)
 		if before := last[key]; before != nil {
-			twins[o] = before
+			twins[o.Index] = before
 		}
 		last[key] = o
 	}

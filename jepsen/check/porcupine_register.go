@@ -28,8 +28,9 @@ func checkRegisters(v *view) ([]Violation, string, string) {
 	}})
 }
 
-// registers caches the encoded values of operations, which a search needs many times.
-type registers map[*history.Op]*registerTexts
+// registers caches the encoded values of operations, which a search needs many times. The key is
+// the operation's index, which only the claims of one ClaimNext share, and no register is claimed.
+type registers map[int]*registerTexts
 
 // registerTexts has the value that an operation writes, and the register in its response, if any.
 type registerTexts struct {
@@ -38,7 +39,7 @@ type registerTexts struct {
 }
 
 func (texts registers) of(o *history.Op) *registerTexts {
-	t := texts[o]
+	t := texts[o.Index]
 	if t != nil {
 		return t
 	}
@@ -57,7 +58,7 @@ func (texts registers) of(o *history.Op) *registerTexts {
 			t.shows.started = jsonText(*record.FirstStarted)
 		}
 	}
-	texts[o] = t
+	texts[o.Index] = t
 	return t
 }
 
