@@ -49,9 +49,9 @@ func (r *replay) take(w *world, c choice, o *history.Op) *world {
 	return next
 }
 
-// twinsOf maps the index of each unknown operation to the previous one with an identical call. If
-// only one of the two took effect, nothing reveals which. The replay assumes the first, which is
-// possible whenever the second is.
+// twinsOf maps the index of each unknown operation to the previous operation with an identical
+// call. If only one of the two took effect, nothing reveals which. The replay assumes the first,
+// which is possible whenever the second is.
 func twinsOf(unknown []*history.Op, never map[int]bool) map[int]*history.Op {
 	twins := make(map[int]*history.Op)
 	last := make(map[string]*history.Op)

@@ -29,7 +29,8 @@ func checkRegisters(v *view) ([]Violation, string, string) {
 }
 
 // registers caches the encoded values of operations, which a search needs many times. The key is
-// the operation's index, which only the claims of one ClaimNext share, and no register is claimed.
+// the operation's index. Only the claims of one ClaimNext share an index, and checkRegisters skips
+// processes that have claims.
 type registers map[int]*registerTexts
 
 // registerTexts has the value that an operation writes, and the register in its response, if any.
