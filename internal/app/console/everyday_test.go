@@ -9,7 +9,6 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"path"
 	"strings"
@@ -68,8 +67,7 @@ type front struct {
 type answer func(request string) (int, any)
 
 func startFront(t *testing.T, addr string) *front {
-	f, proxy := new(front), httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
-	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	f, proxy := new(front), proxyTo(addr)
 	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if own, ok := f.answers.Load(path.Base(r.URL.Path)); ok {
 			request, _ := io.ReadAll(r.Body)

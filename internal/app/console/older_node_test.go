@@ -5,8 +5,6 @@ package console_test
 import (
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"testing"
 
@@ -18,7 +16,7 @@ import (
 func TestOlderNode_ServesLargeValues(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Nodes[0].HTTPAddr()})
+	proxy := proxyTo(s.Nodes[0].HTTPAddr())
 	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == console.CallerPath {
 			http.NotFound(w, r)

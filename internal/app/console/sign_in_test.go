@@ -13,8 +13,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -381,7 +379,7 @@ func testPersonWithoutRole(_ *testing.T, c *company, in *inbox) {
 func TestSignIn_OtherProxies(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Nodes[0].HTTPAddr()})
+	forward := proxyTo(s.Nodes[0].HTTPAddr())
 	var status atomic.Int64
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		code := int(status.Load())
