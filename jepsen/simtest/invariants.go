@@ -65,19 +65,9 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 	}
 	isAhead := last.Term > request.LastLogTerm || last.Term == request.LastLogTerm && last.Index > request.LastLogIndex
 	silence := min(time.Duration(voter.LastContactMs())*time.Millisecond, time.Since(voter.started)) - time.Since(sent)
-	if !isAhead && silence > s.settings.leaderLease()+time.Millisecond && !voter.ledCurrentTerm() {
+	if !isAhead && silence > s.settings.leaderLease()+time.Millisecond {
 		s.violated("%s does not vote for %s, although its leader has been silent for %v", voterID, p.id, silence)
 	}
-}
-
-// ledCurrentTerm reports whether the node has been the leader of its current term. Such a node knows
-// no other leader to stay loyal to, but seems silent for a moment while it steps down.
-func (p *process) ledCurrentTerm() bool {
-	term := p.CurrentTerm()
-	s := p.simulation
-	s.invariants.mu.Lock()
-	defer s.invariants.mu.Unlock()
-	return s.invariants.leaders[term] == p.id
 }
 
 // installation is a snapshot that a follower has acknowledged.
