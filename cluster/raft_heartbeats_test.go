@@ -149,7 +149,7 @@ func TestHeartbeat_AnsweredDespiteSlowDisk(t *testing.T) {
 		slow := followers[0]
 		heartbeat := func(term uint64) (answer raft.AppendEntriesResponse, err error) {
 			err = leader.config.Transport.AppendEntries(raft.ServerID(slow.config.ID), "", &raft.AppendEntriesRequest{
-				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.config.ID), Addr: []byte(leader.config.ID)}, Term: term,
+				RPCHeader: raftHeader(leader), Term: term,
 			}, &answer)
 			return answer, err
 		}

@@ -89,8 +89,7 @@ func (c installCluster) appendUncommitted(last uint64) {
 
 // header is the header of the leader's requests.
 func (c installCluster) header() raft.RPCHeader {
-	id := []byte(c.leader().config.ID)
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
+	return raftHeader(c.leader())
 }
 
 // sendSnapshot sends the leader's newest snapshot to the node away.
