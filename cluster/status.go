@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"sync"
@@ -181,3 +182,21 @@ func (n *Node) HoldsJobs() (holds bool) {
 
 // LastContactMs returns the time since this node last heard from the leader, or 0 on the leader.
 func (n *Node) LastContactMs() uint64 { return n.raft.lastContactMs() }
+
+// MemberAddrs returns this node's ID and the addresses in its latest configuration. It reports the
+// leader and the term in the call's [registry.AnswerInfo], but nothing about the state.
+func (n *Node) MemberAddrs(ctx context.Context) (self string, addrs []string) {
+	n.leader.answer(ctx, new(fsm.Position))
+	for _, server := range n.raft.servers() {
+		addrs = append(addrs, addrOf(server))
+	}
+	return n.config.ID, addrs
+}
+
+// MembersHash returns a number that changes with the result of [Node.MemberAddrs].
+func (n *Node) MembersHash() (hash uint32) {
+	for _, server := range n.raft.servers() {
+		hash = crc32.Update(hash, crc32.IEEETable, []byte(server.Address))
+	}
+	return hash
+}

@@ -45,6 +45,8 @@ type AnswerInfo struct {
 	ClusterID string
 	// Word is the history ID of the state; see [Position]. It is 0 in storage format 1.
 	Word uint64
+	// MembersHash changes when the addresses of the members do. It is 0 if the node is older than 0.7.0.
+	MembersHash uint32
 }
 
 // Position is a revision together with its history ID, Word, which identifies the sequence of

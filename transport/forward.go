@@ -108,7 +108,13 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 	answer := call.Answer.New().Interface()
 	sent := wire.NewSentTracker()
 	var trailer metadata.MD
-	ctx = wire.ForwardAccepted(ctx)
+	ctx, abandon := context.WithCancel(wire.ForwardAccepted(ctx))
+	defer abandon()
+	if isSafeToRepeat(call, request) {
+		// Most calls finish sooner, and then need no goroutine.
+		slow := time.AfterFunc(probeTimeout, func() { f.abandonIfGone(ctx, conn, leaderID, abandon) })
+		defer slow.Stop()
+	}
 	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {

@@ -379,7 +379,8 @@ func statusOfStream(service any, stream grpc.ServerStream, _ *grpc.StreamServerI
 	return err
 }
 
-// setTrailer sends the response metadata, filling in the leader and cluster if the backend did not.
+// setTrailer sends the response metadata, filling in the leader, cluster and members if the backend
+// did not.
 func (c *calls) setTrailer(ctx context.Context, info registry.AnswerInfo) {
 	if info.LeaderID == "" {
 		info.LeaderID, info.LeaderAddr, _ = c.backend.Leader()
@@ -387,6 +388,7 @@ func (c *calls) setTrailer(ctx context.Context, info registry.AnswerInfo) {
 	if info.ClusterID == "" {
 		info.ClusterID = c.cluster()
 	}
+	info.MembersHash = cmp.Or(info.MembersHash, membersHashOf(c.backend))
 	// This fails only if the call is already over, in which case the trailer has no reader.
 	_ = grpc.SetTrailer(ctx, wire.AnswerTrailer(info))
 }

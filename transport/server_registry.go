@@ -19,8 +19,30 @@ type registryService struct {
 	cpu cpuSlots
 }
 
-func (s *registryService) DurabilityTier(context.Context, *pb.DurabilityTierRequest) (*pb.DurabilityTierResponse, error) {
-	return &pb.DurabilityTierResponse{Tier: pb.DurabilityTier(s.backend.DurabilityTier())}, nil
+// memberLister is implemented by a backend that belongs to a cluster.
+type memberLister interface {
+	// MemberAddrs returns this node's ID and the addresses of all members, and fills in the call's
+	// [registry.AnswerInfo]. Neither method blocks.
+	MemberAddrs(ctx context.Context) (self string, addrs []string)
+	// MembersHash returns a hash of those addresses.
+	MembersHash() uint32
+}
+
+// membersHashOf returns 0 if the backend has no members.
+func membersHashOf(backend any) uint32 {
+	if members, ok := backend.(memberLister); ok {
+		return members.MembersHash()
+	}
+	return 0
+}
+
+// DurabilityTier is also the call with which clients probe a node.
+func (s *registryService) DurabilityTier(ctx context.Context, _ *pb.DurabilityTierRequest) (*pb.DurabilityTierResponse, error) {
+	response := wire.DurabilityTierResponse(s.backend.DurabilityTier())
+	if members, ok := s.backend.(memberLister); ok {
+		response.NodeId, response.MemberAddrs = members.MemberAddrs(ctx)
+	}
+	return response, nil
 }
 
 func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest) (*pb.ClaimNextResponse, error) {

@@ -32,7 +32,7 @@ func (s *changeStream) run() {
 			return
 		}
 		if first || len(page.Changes) > 0 {
-			if !s.push(func() error { return s.stream.Send(wire.WatchedChangesToPB(page)) }) {
+			if !s.send(wire.WatchedChangesToPB(page)) {
 				return
 			}
 			s.after = page.Cursor
@@ -42,6 +42,11 @@ func (s *changeStream) run() {
 		}
 		page, more, err = s.service.backend.WatchChanges(s.after)
 	}
+}
+
+func (s *changeStream) send(response *pb.WatchChangesResponse) bool {
+	response.MembersHash = membersHashOf(s.service.backend)
+	return s.push(func() error { return s.stream.Send(response) })
 }
 
 // await waits for more changes, sending keepalives meanwhile. It returns false if the stream is
@@ -56,7 +61,7 @@ func (s *changeStream) await(more <-chan struct{}) bool {
 		case <-s.ctx.Done():
 			return false
 		case <-silent.C:
-			if !s.push(func() error { return s.stream.Send(&pb.WatchChangesResponse{}) }) {
+			if !s.send(&pb.WatchChangesResponse{}) {
 				return false
 			}
 			silent.Reset(s.silence())

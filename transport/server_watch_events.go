@@ -90,6 +90,7 @@ func (s *eventStream) run() {
 }
 
 func (s *eventStream) send(response *pb.WatchEventsResponse) bool {
+	response.MembersHash = membersHashOf(s.service.backend)
 	return s.push(func() error { return s.stream.Send(response) })
 }
 

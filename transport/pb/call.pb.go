@@ -381,7 +381,9 @@ type AnswerInfo struct {
 	// with different histories can reach the same revision through different writes. A caller that
 	// sends its latest positions in the metadata `holdfast-position` gets no work from a cluster that
 	// has lost them. See docs/spec/writing-a-client.md.
-	Word          uint64 `protobuf:"varint,9,opt,name=word,proto3" json:"word,omitempty"`
+	Word uint64 `protobuf:"varint,9,opt,name=word,proto3" json:"word,omitempty"`
+	// A hash of the members' addresses, which DurabilityTier lists. It is 0 up to 0.6.0.
+	MembersHash   uint32 `protobuf:"varint,10,opt,name=members_hash,json=membersHash,proto3" json:"members_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -475,6 +477,13 @@ func (x *AnswerInfo) GetClusterId() string {
 func (x *AnswerInfo) GetWord() uint64 {
 	if x != nil {
 		return x.Word
+	}
+	return 0
+}
+
+func (x *AnswerInfo) GetMembersHash() uint32 {
+	if x != nil {
+		return x.MembersHash
 	}
 	return 0
 }
@@ -735,7 +744,7 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\x05floor\x18\x03 \x01(\x04R\x05floor\"7\n" +
 	"\vPageRequest\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"\x94\x02\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\xb7\x02\n" +
 	"\n" +
 	"AnswerInfo\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
@@ -748,7 +757,9 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\x0flast_contact_ms\x18\a \x01(\x04R\rlastContactMs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\b \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04word\x18\t \x01(\x04R\x04word\"\xb3\b\n" +
+	"\x04word\x18\t \x01(\x04R\x04word\x12!\n" +
+	"\fmembers_hash\x18\n" +
+	" \x01(\rR\vmembersHash\"\xb3\b\n" +
 	"\vErrorDetail\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.holdfast.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +

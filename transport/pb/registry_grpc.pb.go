@@ -133,7 +133,7 @@ type RegistryClient interface {
 	// that the write will never be applied. Errors: SessionExpired, Overloaded.
 	SettleWrite(ctx context.Context, in *SettleWriteRequest, opts ...grpc.CallOption) (*SettleWriteResponse, error)
 	// DurabilityTier reports whether acknowledged writes survive a node restart. It is served by the
-	// node that receives it.
+	// node that receives it, to every role, so clients also call it to ask who leads.
 	DurabilityTier(ctx context.Context, in *DurabilityTierRequest, opts ...grpc.CallOption) (*DurabilityTierResponse, error)
 	// RegisterProcess creates a process. It is idempotent: an identical registration returns the
 	// existing record. Errors: InvalidArgument, TooLarge, AlreadyExists.
@@ -1318,7 +1318,7 @@ type RegistryServer interface {
 	// that the write will never be applied. Errors: SessionExpired, Overloaded.
 	SettleWrite(context.Context, *SettleWriteRequest) (*SettleWriteResponse, error)
 	// DurabilityTier reports whether acknowledged writes survive a node restart. It is served by the
-	// node that receives it.
+	// node that receives it, to every role, so clients also call it to ask who leads.
 	DurabilityTier(context.Context, *DurabilityTierRequest) (*DurabilityTierResponse, error)
 	// RegisterProcess creates a process. It is idempotent: an identical registration returns the
 	// existing record. Errors: InvalidArgument, TooLarge, AlreadyExists.

@@ -60,8 +60,12 @@ func (*DurabilityTierRequest) Descriptor() ([]byte, []int) {
 
 // DurabilityTierResponse is the result of DurabilityTier.
 type DurabilityTierResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tier          DurabilityTier         `protobuf:"varint,1,opt,name=tier,proto3,enum=holdfast.v1.DurabilityTier" json:"tier,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Tier  DurabilityTier         `protobuf:"varint,1,opt,name=tier,proto3,enum=holdfast.v1.DurabilityTier" json:"tier,omitempty"`
+	// The node that responded. It is empty up to 0.6.0.
+	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The advertised addresses of all members, as that node knows them. It is empty up to 0.6.0.
+	MemberAddrs   []string `protobuf:"bytes,3,rep,name=member_addrs,json=memberAddrs,proto3" json:"member_addrs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +105,20 @@ func (x *DurabilityTierResponse) GetTier() DurabilityTier {
 		return x.Tier
 	}
 	return DurabilityTier_DURABILITY_TIER_UNSPECIFIED
+}
+
+func (x *DurabilityTierResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *DurabilityTierResponse) GetMemberAddrs() []string {
+	if x != nil {
+		return x.MemberAddrs
+	}
+	return nil
 }
 
 // RegisterProcessRequest holds the arguments of RegisterProcess.
@@ -1762,9 +1780,11 @@ var File_holdfast_v1_registry_processes_proto protoreflect.FileDescriptor
 const file_holdfast_v1_registry_processes_proto_rawDesc = "" +
 	"\n" +
 	"$holdfast/v1/registry_processes.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\"\x17\n" +
-	"\x15DurabilityTierRequest\"I\n" +
+	"\x15DurabilityTierRequest\"\x85\x01\n" +
 	"\x16DurabilityTierResponse\x12/\n" +
-	"\x04tier\x18\x01 \x01(\x0e2\x1b.holdfast.v1.DurabilityTierR\x04tier\"\x93\x01\n" +
+	"\x04tier\x18\x01 \x01(\x0e2\x1b.holdfast.v1.DurabilityTierR\x04tier\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12!\n" +
+	"\fmember_addrs\x18\x03 \x03(\tR\vmemberAddrs\"\x93\x01\n" +
 	"\x16RegisterProcessRequest\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x123\n" +
 	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"M\n" +

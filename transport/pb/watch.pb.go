@@ -350,8 +350,10 @@ func (x *WatchCredit) GetPages() uint32 {
 
 // WatchEventsResponse has updates for any number of watches.
 type WatchEventsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Watched       []*WatchedEvents       `protobuf:"bytes,1,rep,name=watched,proto3" json:"watched,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Watched []*WatchedEvents       `protobuf:"bytes,1,rep,name=watched,proto3" json:"watched,omitempty"`
+	// As in AnswerInfo.
+	MembersHash   uint32 `protobuf:"varint,2,opt,name=members_hash,json=membersHash,proto3" json:"members_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,6 +393,13 @@ func (x *WatchEventsResponse) GetWatched() []*WatchedEvents {
 		return x.Watched
 	}
 	return nil
+}
+
+func (x *WatchEventsResponse) GetMembersHash() uint32 {
+	if x != nil {
+		return x.MembersHash
+	}
+	return 0
 }
 
 // WatchedEvents is a page of events of one watch, or the notice that it started or terminated.
@@ -572,7 +581,9 @@ type WatchChangesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*ProcessChange       `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The cursor after these changes; absent in a keepalive message.
-	Cursor        *ChangeCursor `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Cursor *ChangeCursor `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// As in AnswerInfo.
+	MembersHash   uint32 `protobuf:"varint,3,opt,name=members_hash,json=membersHash,proto3" json:"members_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -619,6 +630,13 @@ func (x *WatchChangesResponse) GetCursor() *ChangeCursor {
 		return x.Cursor
 	}
 	return nil
+}
+
+func (x *WatchChangesResponse) GetMembersHash() uint32 {
+	if x != nil {
+		return x.MembersHash
+	}
+	return 0
 }
 
 // ProcessChange reports that a process changed. It does not contain the new value.
@@ -724,9 +742,10 @@ const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\flarge_values\x18\b \x01(\bR\vlargeValues\"3\n" +
 	"\vWatchCredit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
-	"\x05pages\x18\x02 \x01(\rR\x05pages\"K\n" +
+	"\x05pages\x18\x02 \x01(\rR\x05pages\"n\n" +
 	"\x13WatchEventsResponse\x124\n" +
-	"\awatched\x18\x01 \x03(\v2\x1a.holdfast.v1.WatchedEventsR\awatched\"\x96\x01\n" +
+	"\awatched\x18\x01 \x03(\v2\x1a.holdfast.v1.WatchedEventsR\awatched\x12!\n" +
+	"\fmembers_hash\x18\x02 \x01(\rR\vmembersHash\"\x96\x01\n" +
 	"\rWatchedEvents\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04life\x18\x02 \x01(\x04R\x04life\x121\n" +
@@ -737,10 +756,11 @@ const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\fChangeCursor\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevisionJ\x04\b\x02\x10\x03\"\x7f\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevisionJ\x04\b\x02\x10\x03\"\xa2\x01\n" +
 	"\x14WatchChangesResponse\x124\n" +
 	"\achanges\x18\x01 \x03(\v2\x1a.holdfast.v1.ProcessChangeR\achanges\x121\n" +
-	"\x06cursor\x18\x02 \x01(\v2\x19.holdfast.v1.ChangeCursorR\x06cursor\"\xa7\x01\n" +
+	"\x06cursor\x18\x02 \x01(\v2\x19.holdfast.v1.ChangeCursorR\x06cursor\x12!\n" +
+	"\fmembers_hash\x18\x03 \x01(\rR\vmembersHash\"\xa7\x01\n" +
 	"\rProcessChange\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +

@@ -191,6 +191,7 @@ func fillAnswerInfo(out *pb.AnswerInfo, in *registry.AnswerInfo) {
 	out.LastContactMs = in.LastContactMs
 	out.ClusterId = in.ClusterID
 	out.Word = in.Word
+	out.MembersHash = in.MembersHash
 }
 
 func (d *decoder) answerInfo(m *pb.AnswerInfo) registry.AnswerInfo {
@@ -207,6 +208,7 @@ func (d *decoder) answerInfo(m *pb.AnswerInfo) registry.AnswerInfo {
 		LastContactMs: m.LastContactMs,
 		ClusterID:     m.ClusterId,
 		Word:          m.Word,
+		MembersHash:   m.MembersHash,
 	}
 }
 

@@ -82,6 +82,9 @@ func (g *generator) callOf(service, name string) call {
 func (g *generator) carried(values []field, message string) (parts []part) {
 	// A compact form repeats another field, and is converted by hand.
 	carriers := slices.DeleteFunc(g.carriers(message), func(f field) bool { return f.name == "Compact" })
+	if message == "DurabilityTierResponse" {
+		carriers = carriers[:1] // the other fields describe the node, and its handler sets them
+	}
 	for _, v := range values {
 		found := g.partsOf("", []field{v}, message)
 		element, isPage := strings.CutPrefix(v.typ, "Page[")
