@@ -31,6 +31,10 @@ type Lease struct {
 	// clock is the boot clock, which continues while the machine is suspended.
 	clock  func() time.Duration
 	logger *slog.Logger
+	// lockedBy is the client through which Lock has acquired the lease, or nil. queueRelease then
+	// guards the handle's entry in pendingReleases.
+	lockedBy     *Client
+	queueRelease sync.Once
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -20,9 +21,13 @@ import (
 // second, and get the lock in no particular order: a holder that locks again at once usually wins.
 // While the cluster is unreachable, Lock logs a warning and keeps waiting.
 //
+// Call Release even after the lease is lost. No lease expires during an outage, so the lock would
+// otherwise stay taken for up to a TTL afterwards. A [Client] repeats a failed release in the
+// background.
+//
 // ttl and opts are as for [Client.Claim]. ctx is also the parent of [Lease.Context], so its deadline
-// limits the work as well as the wait. A lease that is granted after ctx is done is released, or
-// expires if the cluster is unreachable.
+// limits the work as well as the wait. A lease that is granted after ctx is done is released in
+// the same way.
 //
 // Errors: one that matches ctx.Err(), [registry.ErrInvalidArgument], [registry.ErrTerminal] if the
 // process has finished, and [registry.ErrNoLeader] if r is a [Client] that was closed. A new lock
@@ -37,7 +42,8 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	ctx = registry.WithReadLevel(withoutRequestID(ctx), registry.Linearizable)
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
-	if c, ok := r.(*Client); ok {
+	c, isClient := r.(*Client)
+	if isClient {
 		defer context.AfterFunc(c.ctx, stop)()
 	}
 
@@ -59,7 +65,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		if errors.As(err, new(*BusyError)) {
 			return locks.ErrHeld
 		}
-		maybeGranted = maybeGranted || err == nil || !registry.IsDefinite(err)
+		maybeGranted = maybeGranted || err == nil || !registry.IsDefinite(err) || errors.Is(err, ErrLeaseLost)
 		return err
 	}
 	err = locks.Wait(waiting, r, name, mayTakeFrom, claim, func(err error) {
@@ -67,6 +73,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	})
 	switch {
 	case err == nil && ctx.Err() == nil:
+		lease.lockedBy = c
 		return lease, nil
 	case err == nil:
 		lease.Close()
@@ -75,16 +82,21 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		return nil, errClientClosed
 	}
 	if maybeGranted {
-		releaseIfHeld(ctx, r, name, owner)
+		release := func(ctx context.Context) error { return releaseIfHeld(ctx, r, name, owner) }
+		ctx, cancel := withGrace(ctx)
+		defer cancel()
+		if failed := release(ctx); isClient && retry.Transient(failed) {
+			pendingReleases.add(c, release)
+		}
 	}
 	return nil, err
 }
 
-// releaseIfHeld releases a lease that has no handle. After an error, the lease expires instead.
-func releaseIfHeld(ctx context.Context, r registry.Registry, name string, owner registry.LeaseOwnerIdentity) {
-	ctx, cancel := withGrace(ctx)
-	defer cancel()
-	if held, _ := r.GetProcessLease(ctx, name); held != nil && held.Owner.SameIncarnation(owner) {
-		_ = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: held.LeaseToken})
+// releaseIfHeld releases a lease that has no handle.
+func releaseIfHeld(ctx context.Context, r registry.Registry, name string, owner registry.LeaseOwnerIdentity) error {
+	held, err := r.GetProcessLease(ctx, name)
+	if err != nil || held == nil || !held.Owner.SameIncarnation(owner) {
+		return err
 	}
+	return r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: held.LeaseToken})
 }
