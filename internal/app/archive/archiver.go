@@ -113,6 +113,9 @@ func Run(ctx context.Context, config Config) (err error) {
 				closeIdle(a.Database.db) // the server may have become read-only
 			}
 			wait = min(pollInterval<<min(failures, 8), maxBackoff)
+			if retry.Unavailable(err) {
+				wait = pollInterval // the client has backed off already
+			}
 			failures++
 		}
 		if !retry.Sleep(ctx, wait) {

@@ -94,6 +94,9 @@ func Run(ctx context.Context, config Config) error {
 			}
 			r.release(ctx, err) // another relay may be able to reach the database
 			backoff = min(2*backoff, maxBackoff)
+			if retry.Unavailable(err) {
+				wait = firstBackoff // the client has backed off already
+			}
 		}
 		retry.Sleep(ctx, wait)
 	}
