@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
-// releaseTimeout bounds the final writes of an attempt or of a shutdown.
+// releaseTimeout bounds each of the final writes of an attempt or of a shutdown.
 const releaseTimeout = 5 * time.Second
 
 // result is how an attempt ends. At most one of Output, Retry, parking and nextInput is set; with none, the
@@ -115,7 +115,7 @@ func (e *result) rejected(a *attempt, failure *jobs.Failure, err error) {
 
 // finishAttempt writes the result of an attempt, and changes it to what has become of that: it completes
 // the job if there is an output, and releases the lease.
-func (w *Worker) finishAttempt(writeCtx context.Context, a *attempt, end *result) {
+func (w *Worker) finishAttempt(ctx, writeCtx context.Context, a *attempt, end *result) {
 	if end.nextInput != nil && w.continueAsNew(writeCtx, a, end) {
 		a.Lease.Close()
 		return
@@ -134,15 +134,29 @@ func (w *Worker) finishAttempt(writeCtx context.Context, a *attempt, end *result
 		}
 		return
 	}
-	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
-	defer cancel()
-	err := end.release(ctx, a.Lease)
+	release := func(ctx context.Context) error { return end.release(ctx, a.Lease) }
+	trustLeft := a.Lease.TrustLeft()
+	err := retryRelease(ctx, writeCtx, trustLeft, release)
 	if end.parking != nil && err != nil && !retry.Transient(err) {
 		end.rejected(a, &jobs.Failure{Code: FailureCannotWait, Message: err.Error()}, err)
-		err = end.release(ctx, a.Lease)
+		err = retryRelease(ctx, writeCtx, trustLeft, release)
 	}
 	if err != nil {
 		w.logger.Warn("failed to release lease; leaving it to expire", "job", a.Process.ID, "error", err)
+	}
+}
+
+// retryRelease repeats a release during an outage, until patience has elapsed or the worker's ctx is
+// canceled. A dropped release would stall its job until the lease expires, and count as a failure.
+func retryRelease(ctx, writeCtx context.Context, patience time.Duration, release func(context.Context) error) error {
+	began := time.Now()
+	for tries := 1; ; tries++ {
+		callCtx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
+		err := release(callCtx)
+		cancel()
+		if !retry.Unavailable(err) || time.Since(began) >= patience || !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
+			return err
+		}
 	}
 }
 

@@ -123,7 +123,7 @@ func (s *stages) store(end result) {
 		a.Lease.CompleteAndReleaseAsync(s.writeCtx, *end.Output, s.afterFirstTry)
 		return
 	}
-	w.finishAttempt(s.writeCtx, a, &s.end)
+	w.finishAttempt(s.ctx, s.writeCtx, a, &s.end)
 	s.conclude()
 }
 
@@ -131,7 +131,7 @@ func (s *stages) store(end result) {
 func (s *stages) afterFirstTry(err error) {
 	if err != nil {
 		s.end.firstTry = err
-		s.attempt.worker.finishAttempt(s.writeCtx, s.attempt, &s.end)
+		s.attempt.worker.finishAttempt(s.ctx, s.writeCtx, s.attempt, &s.end)
 	}
 	s.conclude()
 }

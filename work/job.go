@@ -151,7 +151,8 @@ func List(ctx context.Context, r registry.Registry, filter registry.ProcessListF
 }
 
 // Watch yields a job, including its progress, and yields it again whenever it changes, until it has
-// finished. It polls about once a second, so it may miss short-lived states.
+// finished. It polls about once a second, so it may miss short-lived states. Once it has yielded the
+// job, it waits out an outage of the cluster.
 func Watch(ctx context.Context, r registry.Registry, id string) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
 		var last Job
@@ -161,6 +162,9 @@ func Watch(ctx context.Context, r registry.Registry, id string) iter.Seq2[Job, e
 		}
 		err := poll(ctx, func() (end bool, err error) {
 			job, err := Status(ctx, r, id)
+			if last.ID != "" && isOutage(r, err) { // at first, the cause may be a wrong address
+				return false, nil
+			}
 			if err != nil {
 				return false, err
 			}
@@ -254,6 +258,9 @@ func AwaitTree(ctx context.Context, r registry.Registry, id string) (job Job, er
 	}
 	err = poll(ctx, func() (end bool, err error) {
 		record, err := getJob(ctx, r, id)
+		if isOutage(r, err) {
+			return false, nil
+		}
 		job = jobOf(record)
 		return job.State.Terminal() && (job.Descendants == nil || job.Descendants.Running == 0), err
 	})
@@ -299,6 +306,9 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (output regis
 	}
 	err = poll(ctx, func() (end bool, err error) {
 		record, err := getJob(jobs.Awaiting(ctx, id), r, id)
+		if isOutage(r, err) {
+			return false, nil
+		}
 		if err == nil && record.Status.State.Terminal() {
 			output, large, end = *record.Status.AwaitOutput, largeResultOf(&record), true
 		}
@@ -306,6 +316,9 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (output regis
 	})
 	return output, large, err
 }
+
+// isOutage reports whether err is no reason to stop waiting for a job.
+func isOutage(r registry.Registry, err error) bool { return retry.Unavailable(err) && !isClosed(r) }
 
 // poll calls look until it reports end or an error, backing off to once a second.
 func poll(ctx context.Context, look func() (end bool, err error)) error {

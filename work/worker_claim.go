@@ -30,7 +30,7 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 		working.Add(1)
 		go w.runInSlot(ctx, writeCtx, table, job, done)
 	}
-	table.Release = func(jobs []slots.Job) { working.Go(func() { w.releaseUnstarted(writeCtx, c, jobs) }) }
+	table.Release = func(jobs []slots.Job) { working.Go(func() { w.releaseUnstarted(ctx, writeCtx, c, jobs) }) }
 	table.Go = working.Go
 	context.AfterFunc(ctx, table.Close)
 
@@ -171,16 +171,18 @@ func (w *Worker) runInSlot(ctx, writeCtx context.Context, table *slots.Table, jo
 }
 
 // releaseUnstarted returns prefetched jobs to the queue, without counting their attempts.
-func (w *Worker) releaseUnstarted(writeCtx context.Context, c *client.Client, jobs []slots.Job) {
-	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
-	defer cancel()
+func (w *Worker) releaseUnstarted(ctx, writeCtx context.Context, c *client.Client, jobs []slots.Job) {
 	for some := range slices.Chunk(jobs, registry.MaxBatchOperations) {
 		operations := make([]registry.Operation, len(some))
 		for i, job := range some {
 			completion := registry.ProcessLeaseCompletion{ProcessID: job.Lease.ProcessID, LeaseToken: job.Lease.LeaseToken}
 			operations[i] = operation.ReleaseForRetry{Completion: completion, Retry: registry.Retry{Unstarted: true}}
 		}
-		if _, err := c.Batch(ctx, operations); err != nil {
+		err := retryRelease(ctx, writeCtx, w.leaseTTL, func(ctx context.Context) error {
+			_, err := c.Batch(ctx, operations)
+			return err
+		})
+		if err != nil {
 			w.logger.Warn("failed to release prefetched jobs; leaving their leases to expire", "jobs", len(some), "error", err)
 		}
 	}
