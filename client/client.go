@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -86,6 +87,7 @@ type options struct {
 	bootClock func() time.Duration
 	// streamSilence is how long a stream may be silent before it counts as dead.
 	streamSilence time.Duration
+	lookUp        func(ctx context.Context, host string) ([]string, error)
 }
 
 // Option configures a [Client].
@@ -161,6 +163,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		logger:         slog.New(slog.DiscardHandler),
 		bootClock:      bootclock.Now,
 		streamSilence:  defaultSilence,
+		lookUp:         net.DefaultResolver.LookupHost,
 	}
 	if os.Getenv(rules.CheckVariable) != "" {
 		addrs, opts = disconnected()
@@ -275,7 +278,14 @@ func (o *options) connect(addr string) (*grpc.ClientConn, error) {
 	if o.pipeline {
 		dial = append(dial, pipeline.Option())
 	}
-	conn, err := grpc.NewClient("dns:///"+addr, append(dial, o.dial...)...)
+	dial = append(dial, o.dial...)
+	// Of two resolvers for a scheme, the first wins.
+	names := &freshDNS{lookUp: o.lookUp}
+	if isName(addr) {
+		dial = append(dial, grpc.WithResolvers(names))
+	}
+	conn, err := grpc.NewClient("dns:///"+addr, dial...)
+	names.conn = conn
 	if err != nil && o.token != nil && o.tls == nil {
 		err = errors.New("token authentication requires TLS: also set the cluster's CA certificate")
 	}

@@ -94,6 +94,10 @@ func (o *options) credentials() ([]grpc.DialOption, error) {
 	return []grpc.DialOption{grpc.WithPerRPCCredentials(o.token)}, nil
 }
 
+// anonymous reports whether a secured cluster knows the client by stream tokens alone. Its probes would
+// be rejected, and would raise an alert about unknown callers.
+func (o *options) anonymous() bool { return o.tls != nil && o.tls.Cert == "" && o.token == nil }
+
 // nodeTLS builds a new TLS configuration for each connection, to pick up rotated files.
 type nodeTLS struct {
 	credentials.TransportCredentials // for the methods besides the handshake

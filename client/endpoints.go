@@ -1,9 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,9 +25,7 @@ const (
 	// minSilence is how long a node must have had to respond before the caller's deadline counts
 	// against it.
 	minSilence = time.Second
-	// otherClusterPause is how long a node of another cluster is avoided.
-	otherClusterPause = time.Minute
-	// maxLearned bounds the number of connections to discovered addresses.
+	// maxLearned bounds the number of connections to learned addresses.
 	maxLearned = 16
 )
 
@@ -31,24 +33,38 @@ const (
 type target struct {
 	addr string
 	conn *grpc.ClientConn
-	// given is set for the addresses passed to Dial. The others were discovered from responses,
-	// which name the leader.
+	// given is set for the addresses passed to Dial. The others were learned from responses.
 	given bool
 	// avoidUntil is set for an unresponsive leader, and otherClusterUntil for a node of another
 	// cluster.
 	avoidUntil, otherClusterUntil time.Time
-	failedAt                      time.Time
+	failedAt, heardAt             time.Time
+	// nodeID is from the last probe, and leaderID and term are what the node last reported.
+	nodeID, leaderID string
+	term             uint64
 	// users counts the calls and streams in flight.
 	users int
+	// gone is canceled once the connection's calls are not worth waiting for.
+	gone     context.Context
+	markGone context.CancelFunc
+	// probing is set during probeInBackground, and checking during check.
+	probing, checking atomic.Bool
+}
+
+func (n *target) close() {
+	n.markGone()
+	n.conn.Close()
 }
 
 // targets selects the endpoint for each call.
 //
 // Calls go directly to the leader if it is connected. Otherwise they stick to one of the given
-// addresses until it fails. A call never waits for a connection to a discovered address, which may
-// be unreachable from this client.
+// addresses until it fails. A call never waits for a connection to a learned address, which may be
+// unreachable from this client.
 type targets struct {
 	connect func(addr string) (*grpc.ClientConn, error)
+	// membersHash is the hash that came with members.
+	membersHash atomic.Uint32
 
 	mu      sync.Mutex
 	closed  bool
@@ -56,11 +72,11 @@ type targets struct {
 	given   []*target          // its length is fixed after Dial, and can be read without the lock
 	current int                // index in given
 	leader  *target
-	// former is the last discovered leader that failed. failures counts the failures since a given
-	// address last responded. Once all have failed, they may have been replaced, so the former
-	// leader is tried in alternation with them.
-	former   *target
+	members []string
+	// failures counts the failures since a given address last named a leader. Once all have failed,
+	// a learned address that responds becomes the fallback, and replaces them until it fails too.
 	failures int
+	fallback *target
 	// term is the Raft term of the response that named the leader. A response from an older term
 	// does not replace the leader.
 	term uint64
@@ -96,22 +112,61 @@ func (t *targets) addGiven(addrs []string) error {
 }
 
 func (t *targets) add(addr string) (*target, error) {
+	added, err := t.newTarget(addr)
+	if err == nil {
+		t.byAddr[strings.ToLower(addr)] = added
+	}
+	return added, err
+}
+
+// newTarget returns an endpoint that connects when it is first used.
+func (t *targets) newTarget(addr string) (*target, error) {
 	conn, err := t.connect(addr)
 	if err != nil {
 		return nil, err
 	}
-	added := &target{addr: addr, conn: conn}
-	t.byAddr[strings.ToLower(addr)] = added
-	return added, nil
+	gone, markGone := context.WithCancel(context.Background())
+	return &target{addr: addr, conn: conn, gone: gone, markGone: markGone}, nil
 }
+
+// learn returns the endpoint for an address that a node has reported, or nil if there is no room for
+// it or it cannot be parsed. The caller holds the lock.
+func (t *targets) learn(addr string) *target {
+	learned := t.byAddr[strings.ToLower(addr)]
+	if learned == nil && !t.closed && t.makeRoom() {
+		learned, _ = t.add(addr)
+	}
+	return learned
+}
+
+// all returns the endpoints in a fixed order, so that a simulation repeats. The caller holds the lock.
+func (t *targets) all() []*target {
+	return slices.SortedFunc(maps.Values(t.byAddr), func(a, b *target) int { return strings.Compare(a.addr, b.addr) })
+}
+
+// isCurrent reports whether an endpoint is still that of its address. The caller holds the lock.
+func (t *targets) isCurrent(to *target) bool { return t.byAddr[strings.ToLower(to.addr)] == to }
+
+// route says which nodes may serve a call.
+type route int
+
+const (
+	toLeader route = iota
+	toAnyNode
+	// toGivenNode is for a client that names one node, and asks for that node's own view.
+	toGivenNode
+)
 
 // pick returns the endpoint for the next attempt: the leader, if it is wanted and connected. The
 // caller must release it.
-func (t *targets) pick(toLeader bool) *target {
+func (t *targets) pick(via route) *target {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	picked := t.inTurn()
-	if l := t.leader; toLeader && l != nil && !time.Now().Before(l.avoidUntil) {
+	picked := t.given[t.current]
+	if f := t.fallback; via != toGivenNode && f != nil && f.conn.GetState() == connectivity.Ready {
+		picked = f
+	}
+	if l := t.leader; via == toLeader && l != nil && !time.Now().Before(l.avoidUntil) {
 		if l.conn.GetState() == connectivity.Ready {
 			picked = l
 		} else {
@@ -122,12 +177,12 @@ func (t *targets) pick(toLeader bool) *target {
 	return picked
 }
 
-// inTurn returns the endpoint for calls that do not go to the leader. The caller holds the lock.
-func (t *targets) inTurn() *target {
-	if more := t.failures - len(t.given); t.former != nil && more >= 0 && more%2 == 0 {
-		return t.former
+// prefer sends the calls that do not go to the leader to an endpoint. The caller holds the lock.
+func (t *targets) prefer(to *target) {
+	t.fallback = to
+	if to.given {
+		t.fallback, t.current = nil, slices.Index(t.given, to)
 	}
-	return t.given[t.current]
 }
 
 // learnLeader connects to the leader that a response names. The first response also pins the
@@ -135,8 +190,8 @@ func (t *targets) inTurn() *target {
 func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if from.given {
-		t.failures = 0
+	if !isCutOff(answer) {
+		from.heardAt = time.Now()
 	}
 	if t.cluster == "" {
 		t.cluster = answer.ClusterID
@@ -147,32 +202,30 @@ func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 	if t.closed || answer.LeaderAddr == "" || answer.ClusterID != "" && answer.ClusterID != t.cluster {
 		return
 	}
+	from.leaderID, from.term = answer.LeaderID, cmp.Or(answer.Term, from.term)
+	if from.given {
+		t.failures = 0
+	} else if t.failures >= len(t.given) && t.isCurrent(from) {
+		t.fallback, t.failures = from, 0
+	}
 	if t.leader != nil && (answer.Term < t.term || strings.EqualFold(t.leader.addr, answer.LeaderAddr)) {
 		return
 	}
-	next := t.byAddr[strings.ToLower(answer.LeaderAddr)]
-	if next == nil {
-		if !t.makeRoom() {
-			return
-		}
-		var err error
-		if next, err = t.add(answer.LeaderAddr); err != nil {
-			return // an address that cannot even be parsed
-		}
+	if next := t.learn(answer.LeaderAddr); next != nil {
+		t.leader, t.term = next, answer.Term
+		next.conn.Connect()
 	}
-	t.leader, t.term = next, answer.Term
-	next.conn.Connect()
 }
 
-// makeRoom closes the connection to a discovered address if there are too many. It spares
+// makeRoom closes the connection to a learned address if there are too many. It spares
 // connections in use, and returns false if all are.
 func (t *targets) makeRoom() bool {
 	if len(t.byAddr)-len(t.given) < maxLearned {
 		return true
 	}
 	for addr, old := range t.byAddr {
-		if !old.given && old != t.former && old.conn.GetState() != connectivity.Ready {
-			old.conn.Close()
+		if !old.given && old != t.fallback && old.conn.GetState() != connectivity.Ready {
+			old.close()
 			delete(t.byAddr, addr)
 			return true
 		}
@@ -182,31 +235,27 @@ func (t *targets) makeRoom() bool {
 
 // markFailed fails over from an endpoint: a leader is forgotten until a response names it again,
 // and a given address is replaced by the next. silent means that the node accepted a call and did
-// not respond.
-func (t *targets) markFailed(bad *target, silent bool) {
+// not respond. The result says that all given addresses have failed.
+func (t *targets) markFailed(bad *target, silent bool) (exhausted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	bad.failedAt = time.Now()
 	if silent {
 		bad.avoidUntil = time.Now().Add(avoidSilentLeader)
 	}
-	// Several calls may have failed at this address: move on only once.
-	wasInTurn := bad == t.inTurn()
-	if wasInTurn {
-		t.failures++
-		if bad == t.given[t.current] {
-			t.nextGiven()
-		}
-	}
 	if bad == t.leader {
 		t.leader = nil
-		if !bad.given {
-			t.former = bad
-		}
 	}
-	if wasInTurn {
+	if bad == t.fallback {
+		t.fallback, t.failures = nil, len(t.given)
+	}
+	// Several calls may have failed at this address: move on only once.
+	if bad == t.given[t.current] {
+		t.failures++
+		t.nextGiven()
 		t.reconnectIfFailed()
 	}
+	return t.failures >= len(t.given)
 }
 
 // nextGiven advances to the next given address that is not known to belong to another cluster, and
@@ -219,23 +268,6 @@ func (t *targets) nextGiven() bool {
 		}
 	}
 	return false
-}
-
-// avoidOtherCluster temporarily avoids an address, and reports whether another is available.
-func (t *targets) avoidOtherCluster(other *target) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	other.otherClusterUntil = time.Now().Add(otherClusterPause)
-	if other == t.leader {
-		t.leader = nil
-	}
-	if other == t.former {
-		t.former = nil
-	}
-	if other != t.given[t.current] {
-		return time.Now().After(t.given[t.current].otherClusterUntil)
-	}
-	return t.nextGiven()
 }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials. It attaches the cluster ID and the
@@ -259,9 +291,9 @@ func (t *targets) close() {
 	defer t.mu.Unlock()
 	t.closed = true
 	for _, target := range t.byAddr {
-		target.conn.Close()
+		target.close()
 	}
 	for target := range t.draining {
-		target.conn.Close()
+		target.close()
 	}
 }

@@ -64,7 +64,10 @@ func TestFollowingTheLeader(t *testing.T) {
 		})
 		mustCall(t, c, func(ctx context.Context, c *Client) error { return c.TakeSnapshot(ctx) })
 		c.DurabilityTier()
-		mustHave(t, []*fakeNode{follower, leader}, 5, 0)
+		mustHave(t, []*fakeNode{follower, leader}, 4, 0)
+		if n := leader.probes(); n != 0 {
+			t.Errorf("the leader was asked for the tier %d times", n)
+		}
 	})
 	t.Run("UnreachableLeaderIsNeverWaitedFor", func(t *testing.T) {
 		for name, addr := range map[string]string{"ClosedPort": closedPort(t), "UnknownName": "no-such-host.invalid:1", "NoAddressAtAll": "::::"} {
@@ -135,8 +138,9 @@ func TestFollowingTheLeader(t *testing.T) {
 		})
 		mustCall(t, c, readCall)
 		awaitLeader(t, c, next.addr)
+		before := next.calls()
 		mustCall(t, c, readCall)
-		mustHave(t, []*fakeNode{next}, 1)
+		mustHave(t, []*fakeNode{next}, before+1)
 	})
 	sockettest.RunSimulated(t, "FormerLeaderOfAnotherClusterIsLeft", func(t *testing.T) {
 		leader := newFakeNode(t, nil)
@@ -151,7 +155,7 @@ func TestFollowingTheLeader(t *testing.T) {
 			return nil, registry.AnswerInfo{}, failure(registry.CodeNoLeader)
 		})
 		mustBe(t, readCall(t.Context(), c), registry.CodeNoLeader)
-		mustHave(t, []*fakeNode{leader}, 2)
+		mustHave(t, []*fakeNode{leader}, 1)
 	})
 	t.Run("DeposedLeaderIsLeft", func(t *testing.T) {
 		next := newFakeNode(t, nil)
@@ -188,10 +192,10 @@ func TestFollowingTheLeader(t *testing.T) {
 	})
 	t.Run("ConcurrentFailuresMoveOnOnce", func(t *testing.T) {
 		c := mustDial(t, []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"})
-		first := c.targets.pick(true)
+		first := c.targets.pick(toLeader)
 		c.targets.markFailed(first, false)
 		c.targets.markFailed(first, false)
-		if got := c.targets.pick(true).addr; got != "127.0.0.1:2" {
+		if got := c.targets.pick(toLeader).addr; got != "127.0.0.1:2" {
 			t.Fatalf("moved on to %s", got)
 		}
 	})
@@ -315,7 +319,9 @@ func TestDurabilityTier(t *testing.T) {
 				t.Fatalf("%q", tier)
 			}
 		}
-		mustHave(t, []*fakeNode{node}, 1)
+		if n := node.probes(); n != 1 {
+			t.Fatalf("the node was asked %d times", n)
+		}
 	})
 	t.Run("PromisesNothingWhileNobodyAnswers", func(t *testing.T) {
 		if tier := mustDial(t, []string{closedPort(t)}, WithRetryTimeout(0)).DurabilityTier(); tier != registry.TierInline {

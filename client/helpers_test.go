@@ -78,11 +78,26 @@ func (f *fakeNode) setAnswer(answer answerFunc) {
 	f.answer = answer
 }
 
-// calls is how often the node was called.
+// calls is how often the node was called, apart from probes.
 func (f *fakeNode) calls() int {
+	calls, _ := f.count()
+	return calls
+}
+
+func (f *fakeNode) probes() int {
+	_, probes := f.count()
+	return probes
+}
+
+func (f *fakeNode) count() (calls, probes int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.methods)
+	for _, method := range f.methods {
+		if method == "DurabilityTier" {
+			probes++
+		}
+	}
+	return len(f.methods) - probes, probes
 }
 
 // mustHave checks how often each of some nodes was called.

@@ -96,7 +96,12 @@ func (l *Lease) keepRenewed(ended <-chan struct{}) {
 // successful request was first sent.
 func (l *Lease) renew(ctx context.Context) renewal {
 	sent := l.clock()
-	lease, err := l.registry.RenewProcessLease(ctx, l.Lease(), l.ttlMs())
+	replaced := false
+	lease, err := l.registry.RenewProcessLease(onReplaced(ctx, func() { replaced = true }), l.Lease(), l.ttlMs())
+	if replaced {
+		err = leaseExpired(l.key.processID,
+			"the lease of process `%s` is void, because another cluster has replaced the one that granted it: stop the work, and dial a new client (%v)", l.key.processID, err)
+	}
 	return renewal{sent, lease, err}
 }
 

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -25,12 +27,38 @@ func (t *targets) reconnectIfFailed() {
 	if old.conn.GetState() != connectivity.Ready {
 		return // gRPC reconnects by itself, or the client is closed
 	}
-	fresh, err := t.add(old.addr)
-	if err != nil {
+	t.redial(old)
+	t.reconnectedAt = time.Now()
+}
+
+// redial gives an address a new connection. The caller holds the lock.
+func (t *targets) redial(old *target) {
+	if t.closed || !t.isCurrent(old) {
 		return
 	}
-	fresh.given, fresh.avoidUntil, fresh.otherClusterUntil = true, old.avoidUntil, old.otherClusterUntil
-	t.given[t.current], t.reconnectedAt = fresh, time.Now()
+	if fresh, err := t.newTarget(old.addr); err == nil {
+		t.replace(old, fresh)
+	}
+}
+
+// replace makes fresh the endpoint of its address. The caller holds the lock.
+func (t *targets) replace(old, fresh *target) {
+	fresh.given, fresh.avoidUntil, fresh.otherClusterUntil = old.given, old.avoidUntil, old.otherClusterUntil
+	t.byAddr[strings.ToLower(old.addr)] = fresh
+	if old.given {
+		t.given[slices.Index(t.given, old)] = fresh
+	}
+	if old == t.leader {
+		t.leader = fresh
+	}
+	if old == t.fallback {
+		t.fallback = nil
+	}
+	t.drain(old)
+}
+
+// drain closes an endpoint after its last call. The caller holds the lock.
+func (t *targets) drain(old *target) {
 	t.draining[old] = true
 	t.closeIfDrained(old)
 }
@@ -49,6 +77,6 @@ func (t *targets) closeIfDrained(old *target) {
 	if old.users == 0 && t.draining[old] {
 		delete(t.draining, old)
 		// Closing can wait for a hung node.
-		go old.conn.Close()
+		go old.close()
 	}
 }

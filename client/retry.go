@@ -81,10 +81,12 @@ func (o *retryState) done() {
 	}
 }
 
+// isRepeatable reports whether the call may be sent again after an attempt without a response.
+func (o *retryState) isRepeatable() bool { return !o.call.Write || o.call.Repeatable || o.stamped }
+
 // mayRetry reports whether another attempt is safe and may succeed. A read also gets NoLeader if
 // its connection failed after it was sent: see wire.CallError.
 func (o *retryState) mayRetry(failed *registry.Error) bool {
-	safe := !o.call.Write || o.call.Repeatable || o.stamped
 	switch failed.Code {
 	case registry.CodeNotLeader, registry.CodeNoLeader, registry.CodeOverloaded, registry.CodeHistoryLost:
 		if failed.Definite() {
@@ -112,7 +114,7 @@ func (o *retryState) mayRetry(failed *registry.Error) bool {
 		return false
 	}
 	o.unknown = true
-	return safe
+	return o.isRepeatable()
 }
 
 // finalError returns the error for the caller. If an earlier attempt may have taken effect, a

@@ -107,7 +107,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		info = new(registry.AnswerInfo)
 	}
 	*info = registry.AnswerInfo{}
-	toLeader := !call.Local && !call.AnyNode && (call.Write || callOptions.ReadLevel != registry.Stale)
+	via := c.routeOf(call, callOptions.ReadLevel)
 	state := c.newRetryState(call, request)
 	defer state.done()
 
@@ -116,26 +116,36 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		if err := state.stampRequest(ctx); err != nil {
 			return err
 		}
-		target := c.targets.pick(toLeader)
-		var answered bool
+		// An attempt is worth abandoning only if another follows.
+		var abandonBy time.Time
+		if state.isRepeatable() && !call.Long && !call.Local && c.options.retryTimeout > 0 {
+			abandonBy = began.Add(c.options.retryTimeout + waitOf(request))
+		}
+		target := c.targets.pick(via)
+		var outcome attemptOutcome
 		failed := c.options.token.acrossRotation(func() (failed *registry.Error) {
-			failed, answered = c.attempt(ctx, call, target, request, info, invoke)
+			failed, outcome = c.attempt(ctx, call, target, request, info, abandonBy, invoke)
 			return failed
 		})
 		c.targets.release(target)
 		if failed == nil {
 			return nil
 		}
+		if outcome == abandoned && state.mayRetry(failed) {
+			c.options.logger.Debug("leaving silent node", "request", request.ProtoReflect().Descriptor().Name(), "addr", target.addr)
+			continue
+		}
 		wait := retry.Delay(failed, tries)
-		if failed.Code == registry.CodeOtherCluster && c.otherCluster(target, failed) {
+		if failed.Code == registry.CodeOtherCluster && c.otherCluster(ctx, target, failed) && via != toGivenNode {
 			continue
 		}
 		limit := c.options.retryTimeout
 		if failed.Code != registry.CodeHistoryLost { // that comes before the node waits
 			limit += waitOf(request)
 		}
-		if !state.mayRetry(failed) || time.Since(began)+wait > limit || retry.Vetoed(ctx, failed) {
-			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), answered), invoke)
+		replaced := c.reportReplaced(ctx, failed)
+		if !state.mayRetry(failed) || replaced || time.Since(began)+wait > limit || retry.Vetoed(ctx, failed) {
+			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), outcome == responded), invoke)
 		}
 		c.options.logger.Debug("retrying call", "request", request.ProtoReflect().Descriptor().Name(),
 			"addr", target.addr, "tries", tries, "wait", wait, "code", failed.Code, "error", failed)
@@ -143,6 +153,17 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), false), invoke)
 		}
 	}
+}
+
+func (c *Client) routeOf(call *wire.Call, level registry.ReadLevel) route {
+	isOwnView := call.Local || !call.Write && level == registry.Stale
+	switch {
+	case isOwnView && len(c.targets.given) == 1:
+		return toGivenNode
+	case isOwnView || call.AnyNode:
+		return toAnyNode
+	}
+	return toLeader
 }
 
 // deadlineGrace is how long a call may outlast its deadline to recover the leases that it acquired.
@@ -184,21 +205,31 @@ func (c *Client) settle(ctx context.Context, state *retryState) (registry.WriteO
 	return c.SettleWrite(ctx, registry.SessionStamp{ID: stamp.GetId(), Sequence: stamp.GetSequence(), Floor: stamp.GetFloor()})
 }
 
-// otherCluster temporarily avoids a node that belongs to another cluster, and reports whether
-// another address is available.
-func (c *Client) otherCluster(other *target, refused *registry.Error) bool {
-	c.options.logger.Warn("avoiding node that belongs to another cluster", "addr", other.addr, "error", refused)
-	return c.targets.avoidOtherCluster(other)
-}
+// attemptOutcome says where the error of an attempt came from.
+type attemptOutcome int
 
-// attempt sends the request once and updates the endpoint's health. answered reports that the error
-// came from the node rather than from the transport.
-func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, request proto.Message, info *registry.AnswerInfo, invoke invoke) (failed *registry.Error, answered bool) {
+const (
+	responded attemptOutcome = iota
+	unanswered
+	abandoned
+)
+
+// attempt sends the request once and updates the endpoint's health. Until abandonBy, it stops waiting
+// if the node is gone.
+func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, request proto.Message, info *registry.AnswerInfo, abandonBy time.Time, invoke invoke) (*registry.Error, attemptOutcome) {
 	caller, wait := ctx, waitOf(request)
+	cancel := func() {}
 	if !call.Long {
-		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.attemptTimeout(ctx)+wait)
-		defer cancel()
+	}
+	defer cancel()
+	if !abandonBy.IsZero() {
+		stop := c.monitor(ctx, to, wait > 0, func() {
+			if time.Now().Before(abandonBy) {
+				cancel()
+			}
+		})
+		defer stop()
 	}
 	sent := wire.NewSentTracker()
 	var trailer metadata.MD
@@ -207,12 +238,17 @@ func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, reque
 	if answer, ok := wire.AnswerFromTrailer(trailer); ok {
 		*info = answer
 		c.targets.learnLeader(to, answer)
+		if answer.LeaderID != "" {
+			c.checkMembers(to, answer.MembersHash)
+		}
 	}
 	if err == nil {
-		return nil, true
+		return nil, responded
 	}
-	failed, answered = wire.ErrorFromStatus(err)
+	failed, answered := wire.ErrorFromStatus(err)
 	switch {
+	case !answered && ctx.Err() == context.Canceled && caller.Err() == nil && c.ctx.Err() == nil:
+		return wire.CallError(err, sent, request, call.Write), abandoned
 	case !answered:
 		failed = wire.CallError(err, sent, request, call.Write)
 		awaitNearDeadline(ctx)
@@ -222,16 +258,17 @@ func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, reque
 			// The request is at fault, not the node: see wire.CallError.
 		case caller.Err() == nil, caller.Err() == context.DeadlineExceeded && time.Since(began) >= minSilence+wait:
 			// A timeout counts against the node only if the caller gave it enough time.
-			c.targets.markFailed(to, silent)
+			c.failOver(to, silent)
 		}
+		return failed, unanswered
 	case failed.Code == registry.CodeNotLeader || failed.Code == registry.CodeNoLeader:
 		// This node knows no leader; another one may.
-		c.targets.markFailed(to, false)
+		c.failOver(to, false)
 	case call.AnyNode && failed.Code == registry.CodeOverloaded:
 		// Another one may reach the value store.
-		c.targets.markFailed(to, false)
+		c.failOver(to, false)
 	}
-	return failed, answered
+	return failed, responded
 }
 
 type attemptTimeoutKey struct{}

@@ -125,7 +125,7 @@ func (w *ChangeWatch) run(ctx context.Context, after registry.ChangeCursor) {
 	defer close(w.pages)
 	compacted := 0
 	for tries := 1; ; tries++ {
-		to, before := w.client.targets.pick(false), after
+		to, before := w.client.targets.pick(toAnyNode), after
 		failed := w.client.options.token.acrossRotation(func() *registry.Error { return w.serve(ctx, to, &after) })
 		w.client.targets.release(to)
 		if after != before {
@@ -138,7 +138,7 @@ func (w *ChangeWatch) run(ctx context.Context, after registry.ChangeCursor) {
 		case ctx.Err() != nil:
 			w.err = errWatchClosed
 			return
-		case failed.Code == registry.CodeOtherCluster && w.client.otherCluster(to, failed):
+		case failed.Code == registry.CodeOtherCluster && w.client.otherCluster(ctx, to, failed):
 			continue
 		case retry.Permanent(failed), compacted >= len(w.client.targets.given):
 			w.err = failed
@@ -160,6 +160,7 @@ func (w *ChangeWatch) serve(ctx context.Context, to *target, after *registry.Cha
 	limit := w.client.options.streamSilence
 	silence := time.AfterFunc(limit, func() { cancel(errSilent) })
 	defer silence.Stop()
+	defer w.client.monitor(ctx, to, true, func() { cancel(errGone) })()
 	stream, err := pb.NewWatchesClient(to.conn).WatchChanges(ctx, request)
 	for err == nil {
 		var response *pb.WatchChangesResponse
@@ -168,6 +169,7 @@ func (w *ChangeWatch) serve(ctx context.Context, to *target, after *registry.Cha
 			break
 		}
 		silence.Stop()
+		w.client.received(to, response.GetMembersHash(), response.GetCursor() != nil)
 		if response.GetCursor() == nil {
 			continue
 		}

@@ -161,10 +161,10 @@ func (s *watchStream) run() {
 	c := s.client
 	for tries := 1; ; tries++ {
 		began := time.Now()
-		to := c.targets.pick(false)
+		to := c.targets.pick(toAnyNode)
 		failed := c.options.token.acrossRotation(func() *registry.Error { return s.serve(to) })
 		c.targets.release(to)
-		if failed != nil && failed.Code == registry.CodeOtherCluster && c.otherCluster(to, failed) {
+		if failed != nil && failed.Code == registry.CodeOtherCluster && c.otherCluster(c.ctx, to, failed) {
 			continue
 		}
 		if s.stopped(failed) {
@@ -184,7 +184,7 @@ func (s *watchStream) run() {
 // another node, unless this one only ended the stream of a slow reader.
 func (c *Client) beforeReopening(ctx context.Context, to *target, tries int, failed *registry.Error) {
 	if failed.Code != registry.CodeOverloaded || failed.Fields.Field != slowReaderField {
-		c.targets.markFailed(to, false)
+		c.failOver(to, false)
 	}
 	wait := retry.Delay(failed, tries)
 	c.options.logger.Debug("reopening watch stream", "addr", to.addr, "tries", tries, "wait", wait, "error", failed)
@@ -223,6 +223,7 @@ func (s *watchStream) serve(to *target) *registry.Error {
 	limit := s.client.options.streamSilence
 	silence := time.AfterFunc(limit, func() { cancel(errSilent) })
 	defer silence.Stop()
+	defer s.client.monitor(ctx, to, true, func() { cancel(errGone) })()
 	stream, err := pb.NewWatchesClient(to.conn).WatchEvents(ctx)
 	if err != nil {
 		return streamError(ctx, err)
@@ -236,6 +237,7 @@ func (s *watchStream) serve(to *target) *registry.Error {
 			response, err := stream.Recv()
 			if err == nil {
 				silence.Reset(limit)
+				s.client.received(to, response.GetMembersHash(), len(response.GetWatched()) > 0)
 				err = s.receive(response)
 			}
 			if err != nil {
@@ -419,7 +421,19 @@ func (s *watchStream) endedByNode(w *EventWatch, why *registry.Error) {
 	})
 }
 
-var errSilent = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "watch stream timed out: no heartbeat from the node")
+// received takes note of a message of a stream. A heartbeat does not show that the node works, because
+// a node that is cut off from the leader sends heartbeats too.
+func (c *Client) received(from *target, membersHash uint32, hasNews bool) {
+	if hasNews {
+		c.targets.heard(from)
+	}
+	c.checkMembers(from, membersHash)
+}
+
+var (
+	errSilent = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "watch stream timed out: no heartbeat from the node")
+	errGone   = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the node is silent, and another one knows the leader")
+)
 
 // streamError returns why a stream failed: the cause of its context if there is
 // one.

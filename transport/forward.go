@@ -60,7 +60,8 @@ func (f *forwarder) forward(ctx context.Context, request any, info *grpc.UnarySe
 			return handle(ctx, request)
 		}
 		answer, trailer, err := f.send(ctx, request.(proto.Message), call)
-		if registry.CodeOf(err) != registry.CodeNoLeader {
+		// A long poll that was sent again would wait anew, beyond its deadline.
+		if registry.CodeOf(err) != registry.CodeNoLeader || waits(request) && f.patience(ctx, request) <= 0 {
 			_ = grpc.SetTrailer(ctx, trailer)
 			return answer, err
 		}
@@ -116,6 +117,9 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 		defer slow.Stop()
 	}
 	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
+	if ctx.Err() != nil {
+		leaderID, leaderAddr, _ = f.leader() // the successor, if the call was abandoned
+	}
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {
 		return answer, trailer, nil

@@ -1,0 +1,175 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file leaves a node that has frozen or is cut off, before any timeout passes. A slow call alone
+// proves nothing: the node must also ignore a probe, and another node must know another leader. See
+// docs/design/adr/0055-client-failover.md.
+
+const (
+	// callSilence is how long a call waits without any response on its connection before the node is
+	// probed. The other nodes are asked if the probe has no response after the same time.
+	callSilence = 500 * time.Millisecond
+	// pollSilence takes its place for long polls and watches, where silence is normal.
+	pollSilence = 3 * time.Second
+	// probeBackoff is added to the delay after each probe that has decided nothing.
+	probeBackoff = 40 * time.Millisecond
+)
+
+// isCutOff reports whether a node has had no leader for so long that the others may have one.
+func isCutOff(answer registry.AnswerInfo) bool {
+	return answer.LeaderID == "" && answer.LastContactMs >= 1000
+}
+
+// monitor watches a node while a call waits for it, until ctx is done, and calls abandon if the node
+// is gone. Before that, the caller must call stop, so that a quick call needs no goroutine.
+func (c *Client) monitor(ctx context.Context, to *target, longPoll bool, abandon func()) (stop func()) {
+	if c.options.anonymous() {
+		return func() {}
+	}
+	limit, first := callSilence, callSilence
+	if longPoll {
+		limit = pollSilence
+		if to.conn.GetState() == connectivity.Ready {
+			first = pollSilence
+		}
+	}
+	forget := context.AfterFunc(to.gone, abandon)
+	timer := time.AfterFunc(first, func() {
+		for ctx.Err() == nil {
+			left := limit - c.targets.silence(to)
+			if left <= 0 {
+				c.check(to)
+				left = callSilence
+			}
+			retry.Sleep(ctx, left)
+		}
+	})
+	return func() {
+		forget()
+		timer.Stop()
+	}
+}
+
+// silence returns how long ago a node last responded.
+func (t *targets) silence(of *target) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(of.heardAt)
+}
+
+// heard records that a node has responded.
+func (t *targets) heard(from *target) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	from.heardAt = time.Now()
+}
+
+// check probes a silent node, and then asks the others about it. One check serves all calls on the
+// connection. It ends when the node responds or is gone, or after an attempt timeout.
+func (c *Client) check(silent *target) {
+	if silent.checking.Swap(true) {
+		return
+	}
+	defer silent.checking.Store(false)
+	ctx, cancel := context.WithCancel(silent.gone)
+	defer cancel()
+	defer time.AfterFunc(max(c.options.attemptTimeout, DefaultAttemptTimeout), cancel).Stop()
+	others := time.AfterFunc(callSilence, func() {
+		for _, other := range c.targets.known() {
+			if other.addr != silent.addr {
+				go c.askAbout(ctx, silent, other.addr, DefaultAttemptTimeout)
+			} else if other.given && len(c.targets.given) == 1 {
+				// The address may be a load balancer's, whose next connection may be as silent.
+				go c.askAbout(ctx, silent, other.addr, callSilence)
+			}
+		}
+	})
+	defer others.Stop()
+	// A probe that fails at once counts as a response too: a node that shuts down accepts no new
+	// call, but finishes the others.
+	if c.probeUntil(ctx, silent, DefaultAttemptTimeout, func(answer registry.AnswerInfo) bool { return !isCutOff(answer) }) {
+		c.targets.heard(silent)
+	}
+}
+
+// askAbout asks the node at addr who leads, until it knows that the silent node does not. It dials a
+// new connection, because the existing one is dead too if all nodes have moved.
+func (c *Client) askAbout(ctx context.Context, silent *target, addr string, timeout time.Duration) {
+	for ; ctx.Err() == nil; timeout *= 2 {
+		witness, err := c.targets.newTarget(addr)
+		if err != nil {
+			return
+		}
+		if c.probeUntil(ctx, witness, timeout, func(answer registry.AnswerInfo) bool { return c.targets.leaveIfDeposed(silent, witness, answer) }) {
+			return
+		}
+		witness.close()
+	}
+}
+
+// probeUntil probes a node until done returns true. It gives up when ctx is done or a probe times
+// out. After any other error, done gets the zero value.
+func (c *Client) probeUntil(ctx context.Context, to *target, timeout time.Duration, done func(registry.AnswerInfo) bool) bool {
+	for wait := time.Duration(0); retry.Sleep(ctx, wait); wait += probeBackoff {
+		answer, err := c.probe(ctx, to, timeout)
+		if status.Code(err) == codes.Canceled {
+			return false
+		}
+		if done(answer) {
+			return true
+		}
+	}
+	return false
+}
+
+// leaveIfDeposed declares a silent node gone if a witness shows that it does not lead. The witness
+// then takes over as the endpoint of its address, and gets the next calls.
+func (t *targets) leaveIfDeposed(silent, witness *target, answer registry.AnswerInfo) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed || silent.gone.Err() != nil || time.Since(silent.heardAt) < callSilence || !silent.isDeposedBy(answer) {
+		return false
+	}
+	previous := t.learn(witness.addr)
+	if previous == nil {
+		return false
+	}
+	t.replace(previous, witness)
+	t.prefer(witness)
+	// The other idle connections may be as dead, and each would cost the next call a second.
+	for _, old := range t.all() {
+		if old == silent || old.conn.GetState() == connectivity.Ready && time.Since(old.heardAt) >= callSilence {
+			t.redial(old)
+		}
+	}
+	if t.leader != nil && t.leader.addr != answer.LeaderAddr {
+		t.leader = nil
+	}
+	silent.markGone()
+	return true
+}
+
+// isDeposedBy reports whether another node's response shows that this one does not lead. A node whose
+// ID is unknown is taken for the leader that it last named. The caller holds the lock.
+func (n *target) isDeposedBy(answer registry.AnswerInfo) bool {
+	if answer.LeaderID == "" {
+		return false
+	}
+	if n.term != 0 && answer.Term != 0 && answer.Term != n.term {
+		return answer.Term > n.term
+	}
+	return answer.LeaderID != cmp.Or(n.nodeID, n.leaderID) && !strings.EqualFold(answer.LeaderAddr, n.addr)
+}
