@@ -25,6 +25,14 @@
 // does not respond, the client fails over to the next address. When it comes back to an address
 // that has just failed, it opens a new connection, so an address may be that of a load balancer.
 //
+// Names are looked up for every connection. The client also learns the addresses of all members,
+// and uses them once the given ones have failed, so it follows a cluster whose nodes are replaced.
+//
+// The client does not wait for a timeout if its node freezes or is cut off. When a connection has
+// been silent for half a second, or three seconds under a long poll or a watch, it probes the node
+// with the call DurabilityTier. If that gets no response either, and another node knows another
+// leader, the client repeats its calls there. A call that is not safe to repeat keeps waiting.
+//
 // Stale reads and node-local calls, such as [Client.TakeSnapshot], [Client.Diagnose] and
 // [Client.SetLogLevel], are served by the node that receives them. To target one node, dial only
 // its address.
@@ -86,7 +94,8 @@
 // renewal is retried after a short backoff. If none succeeds, the handle first cancels
 // [Lease.Context]. Writes are still allowed during the stop time; after that, the handle rejects
 // them. If the cluster responds that the lease has expired or has another owner, all of this
-// happens immediately.
+// happens immediately. So it does if a known address reaches another cluster, as after a restore,
+// and none reaches the lease's own.
 //
 // The handle uses the boot clock (CLOCK_BOOTTIME on Linux), which cannot be set and keeps running
 // while the process is paused or the machine is suspended. The first write or [Lease.Err] after a

@@ -34,7 +34,7 @@ func isCutOff(answer registry.AnswerInfo) bool {
 }
 
 // monitor watches a node while a call waits for it, until ctx is done, and calls abandon if the node
-// is gone. Before that, the caller must call stop, so that a quick call needs no goroutine.
+// is gone. The caller calls stop when the call has ended. A quick call thus needs no goroutine.
 func (c *Client) monitor(ctx context.Context, to *target, longPoll bool, abandon func()) (stop func()) {
 	if c.options.anonymous() {
 		return func() {}

@@ -284,8 +284,9 @@ groups:
           summary: '{{ $labels.method }} calls are failing with {{ $labels.code }}.'
           description: 'The node logs give the cause. Collect them with "holdfast debug FILE".'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#calls-are-failing
+      # Idle clients probe their node with DurabilityTier, which would dilute the ratio.
       - alert: HoldfastCallsRefused
-        expr: sum by (job) (rate(holdfast_grpc_calls_total{server="public", code=~"Unknown|Unavailable"}[5m])) / sum by (job) (rate(holdfast_grpc_calls_total{server="public"}[5m])) > 0.05
+        expr: sum by (job) (rate(holdfast_grpc_calls_total{server="public", code=~"Unknown|Unavailable"}[5m])) / sum by (job) (rate(holdfast_grpc_calls_total{server="public", method!="DurabilityTier"}[5m])) > 0.05
         for: 10m
         labels:
           severity: warning

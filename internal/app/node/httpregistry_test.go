@@ -121,6 +121,7 @@ func answerInfo(header string) registry.AnswerInfo {
 		LastContactMs uint64 `json:"last_contact_ms"`
 		ClusterID     string `json:"cluster_id"`
 		Word          uint64 `json:"word"`
+		MembersHash   uint32 `json:"members_hash"`
 	}
 	if err := json.Unmarshal([]byte(header), &info); err != nil {
 		return registry.AnswerInfo{}

@@ -106,6 +106,10 @@ var outages = []outage{
 	{"too many writes", map[string]string{"n1 holdfast_proposer_overloaded_total": "0+9"}, 0, []string{"HoldfastOverloaded warning"}},
 	{"a server bug", map[string]string{`n2 holdfast_grpc_calls_total{server="public",method="GetProcess",code="Internal"}`: "0+1"}, 0, []string{"HoldfastCallsBreak critical"}},
 	{"calls find no leader", map[string]string{`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unavailable"}`: "0+50"}, 0, []string{"HoldfastCallsRefused warning"}},
+	{"calls find no leader beside many probes", map[string]string{
+		`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unavailable"}`: "0+50",
+		`holdfast_grpc_calls_total{server="public",method="DurabilityTier",code="OK"}`:      "0+50000",
+	}, 0, []string{"HoldfastCallsRefused warning"}},
 	{"no workers", map[string]string{`holdfast_work_oldest_ready_seconds{kind="email"}`: "0+15"}, 70, []string{"HoldfastWorkWaits warning"}},
 	{"a tree waits for its budget", map[string]string{"holdfast_budgets_exhausted": "1"}, 7, []string{"HoldfastBudgetExhausted warning"}},
 	{"a deploy changes the steps of strict jobs", map[string]string{`n1 holdfast_replay_divergences_total{kind="order"}`: "1+1"}, 0, []string{"HoldfastReplayDiverged warning"}},
