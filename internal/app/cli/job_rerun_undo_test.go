@@ -53,7 +53,7 @@ func (a *travelAgency) ends(d *desk, state registry.ProcessState, runs string) {
 	ctx, stop := context.WithCancel(d.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = w.Run(ctx) })
-	d.run("job", "wait", "trip-8")
+	d.run("job", "await", "trip-8")
 	stop()
 	running.Wait()
 
