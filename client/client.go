@@ -49,6 +49,9 @@ type Client struct {
 	appending, registering atomic.Int64
 	// wholeBatchesUntil is set when a node has rejected a batch with templates.
 	wholeBatchesUntil atomic.Pointer[time.Time]
+	// pendingReleases is created by startReleases: see releaseLater.
+	pendingReleases chan func(context.Context) error
+	startReleases   sync.Once
 	// ctx is canceled by Close.
 	ctx   context.Context
 	close context.CancelFunc

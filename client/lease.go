@@ -32,7 +32,7 @@ type Lease struct {
 	clock  func() time.Duration
 	logger *slog.Logger
 	// lockedBy is the client through which Lock has acquired the lease, or nil. queueRelease then
-	// guards the handle's entry in pendingReleases.
+	// keeps repeated calls of Release from filling that client's queue.
 	lockedBy     *Client
 	queueRelease sync.Once
 

@@ -27,7 +27,7 @@ const releaseTimeout = 5 * time.Second
 // client is closed. It does so for up to 1,024 locks, including those whose lease was lost.
 func (l *Lease) Release(ctx context.Context) error {
 	if l.lockedBy != nil {
-		return l.releaseOwnLock(ctx, l.lockedBy)
+		return l.releaseLocked(ctx, l.lockedBy)
 	}
 	return l.release(ctx, completeLease)
 }

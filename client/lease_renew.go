@@ -100,7 +100,7 @@ func (l *Lease) renew(ctx context.Context) renewal {
 	lease, err := l.registry.RenewProcessLease(onReplaced(ctx, func() { replaced = true }), l.Lease(), l.ttlMs())
 	if replaced {
 		err = leaseExpired(l.key.processID,
-			"the lease of process `%s` is void, because another cluster has replaced the one that granted it: stop the work, and dial a new client (%v)", l.key.processID, err)
+			"the lease of process `%s` is void, because another cluster has replaced the one that granted it: stop the work, and restart the client (%v)", l.key.processID, err)
 	}
 	return renewal{sent, lease, err}
 }

@@ -86,7 +86,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		ctx, cancel := withGrace(ctx)
 		defer cancel()
 		if failed := release(ctx); isClient && retry.Transient(failed) {
-			pendingReleases.add(c, release)
+			c.releaseLater(release)
 		}
 	}
 	return nil, err

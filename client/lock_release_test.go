@@ -90,16 +90,6 @@ func (l *lockCluster) isHeld(name string) bool {
 	return held != nil
 }
 
-// queuedReleases returns -1 if the client has no queue, and so no goroutine.
-func queuedReleases(c *Client) int {
-	pendingReleases.mu.Lock()
-	defer pendingReleases.mu.Unlock()
-	if queue, found := pendingReleases.byClient[c]; found {
-		return len(queue)
-	}
-	return -1
-}
-
 func TestLock_HasAHolderSoonAfterAnOutage(t *testing.T) {
 	// The shorter outages end while Release is still trying.
 	for outage := ttl; outage < 2*ttl; outage += 2300 * time.Millisecond {
@@ -147,12 +137,12 @@ func TestLock_ReleasesInTheBackground(t *testing.T) {
 				t.Errorf("Release took %v", took)
 			}
 		}
-		if queued := queuedReleases(c); queued != 0 {
+		if queued := len(c.pendingReleases); queued != 0 {
 			t.Errorf("%d releases are queued besides the one in flight", queued)
 		}
 		l.noQuorum.Store(false)
 		time.Sleep(time.Second)
-		if l.isHeld("nightly") || queuedReleases(c) != -1 {
+		if l.isHeld("nightly") {
 			t.Error("the release is still pending")
 		}
 	})
@@ -196,13 +186,10 @@ func TestLock_ReleasesInTheBackground(t *testing.T) {
 		}
 		l.releases.Store(0)
 		time.Sleep(time.Second)
-		if queued, sent := queuedReleases(c), l.releases.Load(); queued != maxPendingReleases || sent > 20 {
+		if queued, sent := len(c.pendingReleases), l.releases.Load(); queued != maxPendingReleases || sent > 20 {
 			t.Errorf("%d releases are queued, and %d were sent in a second", queued, sent)
 		}
+		// Simulated time fails the test if the queue's goroutine outlives the client.
 		mustSucceed(t, c.Close())
-		time.Sleep(time.Millisecond)
-		if queued := queuedReleases(c); queued != -1 {
-			t.Errorf("a closed client has a queue of %d releases", queued)
-		}
 	})
 }

@@ -135,7 +135,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 			c.options.logger.Debug("leaving silent node", "request", request.ProtoReflect().Descriptor().Name(), "addr", target.addr)
 			continue
 		}
-		wait := retry.Delay(failed, tries)
+		wait := retry.DelayOfCall(ctx, failed, tries)
 		if failed.Code == registry.CodeOtherCluster && c.otherCluster(ctx, target, failed) && via != toGivenNode {
 			continue
 		}

@@ -151,8 +151,7 @@ func List(ctx context.Context, r registry.Registry, filter registry.ProcessListF
 }
 
 // Watch yields a job, including its progress, and yields it again whenever it changes, until it has
-// finished. It polls about once a second, so it may miss short-lived states. Once it has yielded the
-// job, it waits out an outage of the cluster.
+// finished. It polls about once a second, so it may miss short-lived states.
 func Watch(ctx context.Context, r registry.Registry, id string) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
 		var last Job
@@ -162,9 +161,6 @@ func Watch(ctx context.Context, r registry.Registry, id string) iter.Seq2[Job, e
 		}
 		err := poll(ctx, func() (end bool, err error) {
 			job, err := Status(ctx, r, id)
-			if last.ID != "" && isOutage(r, err) { // at first, the cause may be a wrong address
-				return false, nil
-			}
 			if err != nil {
 				return false, err
 			}

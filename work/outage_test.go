@@ -107,12 +107,6 @@ func TestWaits_OutlastAnOutage(t *testing.T) {
 			_, err := AwaitTree(ctx, finishedRoot{r}, "j")
 			return err
 		},
-		"Watch": func(ctx context.Context, r registry.Registry) (err error) {
-			for _, err = range Watch(ctx, r, "j") {
-				// Only the last error matters.
-			}
-			return err
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -130,16 +124,6 @@ type finishedRoot struct{ registry.Registry }
 
 func (finishedRoot) AwaitTerminal(context.Context, string) (registry.ProcessAwaitOutput, error) {
 	return registry.ProcessAwaitOutput{}, nil
-}
-
-func TestWatch_ReportsAClusterThatItNeverReached(t *testing.T) {
-	r := &leaderless{Registry: memory.New()}
-	r.down.Store(true)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for _, err := range Watch(ctx, r, "j") {
-		mustBe(t, err, registry.CodeNoLeader)
-	}
 }
 
 func TestWorker_RepeatsTheReleaseOfPrefetchedJobs(t *testing.T) {

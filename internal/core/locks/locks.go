@@ -19,9 +19,6 @@ const (
 	lastPause  = 250 * time.Millisecond
 )
 
-// readTimeout is how long a waiter repeats a read before it warns of an outage.
-const readTimeout = 10 * time.Second
-
 // Register creates a process that only names a lock, unless the ID is in use. Workers ignore
 // externally owned processes.
 func Register(ctx context.Context, r registry.Processes, id string) error {
@@ -47,11 +44,7 @@ func Wait(ctx context.Context, r registry.Leases, id string, mayTakeFrom func(re
 	// The cluster may disagree with mayTakeFrom, for example if the holder has other credentials.
 	var deniedToken uint64
 	try := func() error {
-		var held *registry.ProcessLease
-		err := retry.Promptly(ctx, readTimeout, func(ctx context.Context) (err error) {
-			held, err = LiveLease(ctx, r, id)
-			return err
-		})
+		held, err := LiveLease(retry.Promptly(ctx), r, id)
 		switch {
 		case err != nil:
 			return err

@@ -181,7 +181,8 @@ func (g *group) acquire(ctx context.Context, s remote.Server, processID string, 
 func (g *group) releaseLease(ctx context.Context, lease *client.Lease) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.conn.Timeout)
 	defer cancel()
-	if err := lease.Release(ctx); err != nil {
+	// Another cluster has no such lease.
+	if err := lease.Release(ctx); err != nil && !errors.Is(err, registry.ErrOtherCluster) {
 		g.term.Report(fmt.Errorf("failed to release the lease; it will expire on its own: %w", err))
 	}
 }
