@@ -188,16 +188,18 @@ class Leases:
 
         Every request tries them first, so that no job starts as a plain one after an upgrade.
         """
+        wait = request.get("wait_ms", 0) / 1000
         try:
-            return await self._transport.send(method, dumps(request), timeout)
+            return await self._transport.send(method, dumps(request), timeout, wait)
         except ClusterError as error:
             if not any(text in error.message for text in _WORKFLOWS_UNKNOWN):
                 raise
         worker = _without_workflows(request["worker"])
         if worker["kinds"]:
-            return await self._transport.send(method, dumps(request | {"worker": worker}), timeout)
+            body = dumps(request | {"worker": worker})
+            return await self._transport.send(method, body, timeout, wait)
         # Such a node also rejects a worker without kinds, and can have no jobs for it.
-        await asyncio.sleep(request.get("wait_ms", 0) / 1000)
+        await asyncio.sleep(wait)
         return {"attempts": [], "statuses": [{"retry": True} for _ in request.get("leases", [])]}
 
     async def _poll(self, request: Message, timeout: float) -> list[Lease]:

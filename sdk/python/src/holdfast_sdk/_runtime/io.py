@@ -23,7 +23,6 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar, cast
 
 import aiohttp
-from yarl import URL
 
 from .pool import Pool
 
@@ -174,10 +173,9 @@ def session() -> aiohttp.ClientSession:
     return thread.session
 
 
-def reconnect(node: str) -> None:
-    """Makes later requests to an address use new connections. Call it on the I/O thread."""
-    if current := _current().session:
-        cast(Pool, current.connector).reconnect(URL(node))
+def pool() -> Pool:
+    """Returns the session's connections, which only the I/O thread may use."""
+    return cast(Pool, session().connector)
 
 
 def start(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:

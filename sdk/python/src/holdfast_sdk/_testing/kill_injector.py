@@ -36,7 +36,7 @@ class KillInjector(Transport):
         self._generations: dict[str, str] = {}
         """The name of the generation that each lease token is for."""
 
-    async def send(self, method: str, body: bytes, timeout: float) -> Message:
+    async def send(self, method: str, body: bytes, timeout: float, wait: float = 0) -> Message:
         if method == "ScheduleJobs":  # its jobs would depend on the time of day
             return {"warnings": []}
         request = loads(body)

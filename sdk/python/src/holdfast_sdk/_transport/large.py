@@ -6,6 +6,7 @@ import aiohttp
 
 from .._errors import ClusterError
 from .._values.codec import Large, Message
+from .failover import note_progress
 from .transport import PART_BYTES, Transport, parts
 
 _UPLOAD_TRIES = 3
@@ -58,6 +59,7 @@ async def download(transport: Transport, stored: Message, timeout: float) -> Lar
         received, digest, problem = [], hashlib.sha256(), "its bytes do not match its hash"
         try:
             async for part in response.content.iter_chunked(PART_BYTES):
+                note_progress()
                 received.append(part)
                 digest.update(part)
         except aiohttp.ClientPayloadError:

@@ -179,7 +179,7 @@ class Submits(_Queue):
     async def _send_alone(self, call: _Call, limit: float) -> Message:
         wait = b',"wait_ms":%d' % milliseconds(call.wait_until - io.now()) if call.wait else b""
         body = b'{"jobs":[%b]%b}' % (call.item, wait)
-        [job] = (await self._transport.send("SubmitJobs", body, limit))["jobs"]
+        [job] = (await self._transport.send("SubmitJobs", body, limit, call.wait))["jobs"]
         return {"job": job}
 
     async def _send_shared(self, calls: list[_Call]) -> None:
@@ -201,14 +201,14 @@ class Awaits(_Queue):
 
     async def _send_alone(self, call: _Call, limit: float) -> Message:
         body = b'{"job_id":%b,"wait_ms":%d}' % (call.item, milliseconds(call.wait_until - io.now()))
-        return {"job": await self._transport.send("AwaitJob", body, limit)}
+        return {"job": await self._transport.send("AwaitJob", body, limit, call.wait)}
 
     async def _send_shared(self, calls: list[_Call]) -> None:
         # The node ends the earliest wait, so that an outage is never taken for a running job.
         wait = max(0, min([call.wait_until for call in calls]) - io.now())
         ids = b",".join([call.item for call in calls])
         body = b'{"job_ids":[%b],"wait_ms":%d}' % (ids, milliseconds(wait))
-        response = await self._transport.send("AwaitJobs", body, wait + self._request_seconds)
+        response = await self._transport.send("AwaitJobs", body, wait + self._request_seconds, wait)
         outcomes = {outcome["index"]: outcome for outcome in response["outcomes"]}
         now = io.now()
         for index, call in enumerate(calls):

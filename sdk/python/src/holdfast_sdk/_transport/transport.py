@@ -1,6 +1,7 @@
 """Calls the job API, with failover between nodes. Its coroutines run on the I/O thread."""
 
 import asyncio
+import contextlib
 import json
 import math
 import random
@@ -17,6 +18,7 @@ from .._errors import ClusterError, ProxyError
 from .._runtime import io
 from .._values.codec import Message, dumps, loads
 from .credentials import Credentials
+from .failover import NETWORK_ERRORS, Failover, Request, note_progress
 
 T = TypeVar("T")
 
@@ -102,6 +104,7 @@ class Transport:
         self._credentials = credentials
         self._cluster = cluster
         self._current = 0
+        self._failover: Failover | None = None
         self._cut_off = False
         """A long request has lost its connection, so the next one waits for an early response."""
         # With these, a cluster whose data was rolled back can tell that it has lost writes.
@@ -119,7 +122,7 @@ class Transport:
     async def call(self, method: str, request: Message, timeout: float) -> Message:
         """Repeats a request after transient errors, for `timeout` seconds besides its wait."""
         body, wait = dumps(request), request.get("wait_ms", 0) / 1000
-        return await self.retry(lambda limit: self.send(method, body, limit), timeout, wait)
+        return await self.retry(lambda limit: self.send(method, body, limit, wait), timeout, wait)
 
     async def retry(
         self, send: Callable[[float], Awaitable[T]], timeout: float, wait: float = 0
@@ -148,9 +151,13 @@ class Transport:
                     raise final from error.__cause__
             await asyncio.sleep(delay)
 
-    async def send(self, method: str, body: bytes, timeout: float) -> Message:
-        """Sends a request once. If the node is at fault, the next request goes to another."""
-        return await self.request(method, aiohttp.ClientTimeout(total=timeout), self.parse, body)
+    async def send(self, method: str, body: bytes, timeout: float, wait: float = 0) -> Message:
+        """Sends a request once. If the node is at fault, the next request goes to another.
+
+        `wait` is the part of `timeout` that is a long poll.
+        """
+        limits = aiohttp.ClientTimeout(total=timeout)
+        return await self.request(method, limits, self.parse, body, long_poll=wait > 0)
 
     async def request(
         self,
@@ -159,10 +166,14 @@ class Transport:
         read: Callable[[aiohttp.ClientResponse], Awaitable[T]],
         body: bytes | None = None,
         query: Message | None = None,
+        long_poll: bool = False,
     ) -> T:
         """Like `send`, for any HTTP request. `read` gets the response if it is a success."""
         index = self._current
         node = self._nodes[index]
+        if not self._failover or self._failover.loop is not asyncio.get_running_loop():  # a fork
+            self._failover = Failover(self._nodes, self._probe)
+        failover, request = self._failover, Request(node, long_poll)
         self._credentials.refresh()
         token, headers = self._credentials.token, self._headers(method)
         if body is not None:
@@ -170,22 +181,25 @@ class Transport:
             headers |= {"Content-Type": f"application/{media}", "Content-Length": str(len(body))}
         try:
             try:
-                async with io.session().request(
-                    "GET" if body is None else "POST",
-                    f"{node}/api/v1/{method}",
-                    params=query,
-                    data=self._stream(body) if body and len(body) > PART_BYTES else body,
-                    headers=headers,
-                    ssl=self._credentials.tls or True,
-                    allow_redirects=False,
-                    timeout=limits,
-                ) as response:
-                    if response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:  # never a node's
-                        raise _too_large(node, method, len(body or b""))
-                    if response.status != 200:
-                        await self.parse(response)  # raises its error
-                    return await read(response)
-            except (aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
+                with contextlib.nullcontext() if self.checking else failover.watch(request):
+                    async with io.session().request(
+                        "GET" if body is None else "POST",
+                        f"{node}/api/v1/{method}",
+                        params=query,
+                        data=self._stream(body) if body and len(body) > PART_BYTES else body,
+                        headers=headers,
+                        ssl=self._credentials.tls or True,
+                        allow_redirects=False,
+                        timeout=limits,
+                    ) as response:
+                        failover.responded(request.peer, self._answer_of(response))
+                        note_progress()
+                        if response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+                            raise _too_large(node, method, len(body or b""))  # never a node's
+                        if response.status != 200:
+                            await self.parse(response)  # raises its error
+                        return await read(response)
+            except NETWORK_ERRORS as error:
                 unsent = isinstance(error, aiohttp.ClientConnectorError)
                 self._cut_off |= not unsent and len(body or b"") > PART_BYTES
                 reason = str(error) or f"no response within {limits.total:.1f} s"
@@ -195,17 +209,40 @@ class Transport:
                 # A node uses this code for an outdated certificate, and every caller retries it.
                 reason = "the call began with a token that has since been replaced: retry it"
                 raise ClusterError("NoLeader", reason, error.definite) from error
-            if error.code in (*TRANSIENT, "OtherCluster") and index == self._current:
-                self._current = (index + 1) % len(self._nodes)
+            following = (index + 1) % len(self._nodes)
             # Handshakes would add to an overload, but another node may reach the value store.
             if error.code in TRANSIENT and (error.code != "Overloaded" or method.endswith("Value")):
-                io.reconnect(node)
+                successor = failover.failed(request)
+                following = self._nodes.index(successor) if successor else following
+            if error.code in (*TRANSIENT, "OtherCluster") and index == self._current:
+                self._current = following
             raise
+
+    async def _probe(self, node: str) -> Message:
+        """Returns what a node knows about itself and the leader, or nothing for a rejection."""
+        async with io.session().post(
+            f"{node}/api/v1/DurabilityTier",
+            json={},
+            headers=self._headers("DurabilityTier"),
+            ssl=self._credentials.tls or True,
+            allow_redirects=False,
+            timeout=aiohttp.ClientTimeout(total=REQUEST_SECONDS),
+        ) as response:
+            body = _object_in(await response.read())
+            if response.status != 200:
+                return {}
+            return self._answer_of(response) | {"node_id": body.get("node_id")}
+
+    def _answer_of(self, response: aiohttp.ClientResponse) -> Message:
+        """Returns the metadata of a response, unless it comes from another cluster."""
+        answer = _object_in(response.headers.get("Holdfast-Answer", "{}"))
+        return answer if self._cluster in ("", answer.get("cluster_id")) else {}
 
     async def _stream(self, body: bytes) -> AsyncIterator[memoryview]:
         """A proxy may send its 413 and close, and a write that fails then discards the response."""
         pause, self._cut_off = self._cut_off, False
         async for part in parts(body):
+            note_progress()
             yield part
             if pause:
                 pause = False
@@ -268,6 +305,14 @@ def error_of(response: Message) -> ClusterError:
     error._merged_into = response.get("merged_into", "")
     error._retry_after = retry_after_in(response)
     return error
+
+
+def _object_in(text: str | bytes) -> Message:
+    try:
+        value = json.loads(text)
+    except (ValueError, RecursionError):
+        return {}
+    return value if isinstance(value, dict) else {}
 
 
 def _too_large(node: str, method: str, size: int) -> ProxyError:
