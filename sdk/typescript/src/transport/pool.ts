@@ -1,11 +1,14 @@
 // The HTTP connections of a transport.
+import dns from "node:dns";
 import http from "node:http";
 import https from "node:https";
-import type { Socket } from "node:net";
+import { isIP, type LookupFunction, type Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import { handled } from "../runtime/aborts.js";
 import { runtime } from "../runtime/runtime.js";
 import { neutralContext } from "../runtime/timers.js";
+import { parse } from "../values/json.js";
+import type { AnswerInfo } from "../values/wire.js";
 import type { Connection } from "./connection.js";
 import { hasProxy, isNativeFetch, isNativeHttp } from "./native-fetch.js";
 
@@ -23,27 +26,37 @@ export interface Request {
   signal: AbortSignal;
 }
 
-interface Reply {
+/** The connection of a request. fetch neither uses nor reveals it. */
+export interface Dial {
+  /** The IP address for a new connection, instead of those of the name. */
+  address?: string;
+  socket?: Socket;
+}
+
+export interface Reply {
   status: number | undefined;
-  answer: unknown;
+  answer: AnswerInfo | undefined;
   body: () => Promise<Buffer>;
 }
 
 export class Pool {
+  /** Selects which of a name's IP addresses is dialed first. With 0, the resolver's order applies. */
+  rotation: number;
   readonly #httpClient: Connection["httpClient"];
   readonly #agents = new Map<typeof http | typeof https, http.Agent>();
   #reconnectedAt = -Infinity;
   /** The pool of fetch cannot be emptied, so for each failure, one request closes its connection. */
   #toClose = 0;
 
-  constructor({ httpClient }: Connection) {
+  constructor({ httpClient }: Connection, rotation = 0) {
+    this.rotation = rotation;
     this.#httpClient = httpClient ?? (runtime !== "Node.js" || hasProxy() ? "fetch" : undefined);
   }
 
-  send(url: string, sent: Request, secureContext: SecureContext | undefined): Promise<Reply> {
+  send(url: string, sent: Request, secureContext: SecureContext | undefined, dial: Dial = {}): Promise<Reply> {
     // fetch takes several times the CPU time, and accepts neither a CA nor a client certificate.
     if (secureContext || (this.#httpClient ? this.#httpClient === "node:http" : isNativeFetch() && isNativeHttp()))
-      return this.#sendWithAgent(url, sent, secureContext);
+      return this.#sendWithAgent(url, sent, secureContext, dial);
     if (this.#toClose === 0) return sendWithFetch(url, sent);
     this.#toClose--;
     return sendWithFetch(url, { ...sent, headers: { ...sent.headers, connection: "close" } });
@@ -54,6 +67,12 @@ export class Pool {
     this.#toClose++;
     if (performance.now() < this.#reconnectedAt + reconnectIntervalMs) return;
     this.#reconnectedAt = performance.now();
+    this.rotation++;
+    this.close();
+  }
+
+  /** Closes each connection of node:http as soon as it is idle. */
+  close(): void {
     for (const agent of this.#agents.values()) {
       agent.maxFreeSockets = 0;
       for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
@@ -61,7 +80,12 @@ export class Pool {
     this.#agents.clear();
   }
 
-  #sendWithAgent(url: string, { body, ...sent }: Request, secureContext: SecureContext | undefined): Promise<Reply> {
+  #sendWithAgent(
+    url: string,
+    { body, ...sent }: Request,
+    secureContext: SecureContext | undefined,
+    dial: Dial,
+  ): Promise<Reply> {
     const scheme = url.startsWith("https:") ? https : http;
     let agent = this.#agents.get(scheme);
     if (!agent) {
@@ -71,15 +95,52 @@ export class Pool {
       if (!secureContext) agent.on("free", closeWhenIdle);
       this.#agents.set(scheme, agent);
     }
-    const options = { ...sent, headers: { ...sent.headers, ...agentHeaders }, agent, secureContext };
+    const lookup = lookupFor(dial.address, this.rotation);
+    const options = { ...sent, headers: { ...sent.headers, ...agentHeaders }, agent, secureContext, lookup };
     return new Promise((resolve, reject) => {
       const request = scheme.request(url, options, (response) => {
         const { statusCode: status, headers } = response;
         const bytes = handled(readBytes(response));
-        resolve({ status, answer: headers["holdfast-answer"], body: () => bytes });
+        resolve({ status, answer: answerOf(headers["holdfast-answer"]), body: () => bytes });
       });
+      request.on("socket", (socket) => (dial.socket = socket));
       request.on("error", reject).end(body);
     });
+  }
+}
+
+/** Node tries the next IP address if one does not accept the connection, but the kernel of a frozen node does. */
+function lookupFor(address: string | undefined, rotation: number): LookupFunction | undefined {
+  if (address === undefined && rotation === 0) return undefined;
+  return (name, options, callback) => {
+    const respond = (addresses: string[]) => {
+      const all = addresses.map((address) => ({ address, family: isIP(address) }));
+      if (options.all) callback(null, all);
+      else callback(null, all[0]?.address ?? "", all[0]?.family);
+    };
+    if (address !== undefined) {
+      process.nextTick(respond, [address]);
+      return;
+    }
+    dns.lookup(name, { ...options, all: true }, (error, found) => {
+      if (error) callback(error, []);
+      else respond(rotated(found, rotation));
+    });
+  };
+}
+
+function rotated(found: dns.LookupAddress[], rotation: number): string[] {
+  // A resolver may shuffle the addresses.
+  const sorted = found.map(({ address }) => address).sort();
+  const first = rotation % sorted.length;
+  return [...sorted.slice(first), ...sorted.slice(0, first)];
+}
+
+function answerOf(header: unknown): AnswerInfo | undefined {
+  try {
+    return typeof header === "string" ? (parse(header) as AnswerInfo) : undefined;
+  } catch {
+    return undefined; // a proxy has damaged the header
   }
 }
 
@@ -103,5 +164,5 @@ async function sendWithFetch(url: string, sent: Request): Promise<Reply> {
   const options = { ...sent, redirect: "manual", cache: "no-store" } as const;
   const response = await fetch(url, options);
   const body = async () => Buffer.from(await response.arrayBuffer());
-  return { status: response.status, answer: response.headers.get("holdfast-answer"), body };
+  return { status: response.status, answer: answerOf(response.headers.get("holdfast-answer")), body };
 }

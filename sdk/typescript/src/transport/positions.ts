@@ -1,4 +1,4 @@
-import { parse } from "../values/json.js";
+import type { AnswerInfo } from "../values/wire.js";
 
 type Integer = number | bigint;
 
@@ -11,9 +11,7 @@ export class Positions {
   /** The latest revision for each history ID, oldest first. */
   readonly #revisions = new Map<Integer, Integer>();
 
-  /** Takes the Holdfast-Answer header of a response. */
-  observe(header: string): void {
-    const answer = parse(header) as { cluster_id: string; revision: Integer; word: Integer };
+  observe(answer: AnswerInfo): void {
     this.#cluster ||= answer.cluster_id;
     if (answer.cluster_id !== this.#cluster || answer.revision <= (this.#revisions.get(answer.word) ?? 0)) return;
     this.#revisions.set(answer.word, answer.revision);

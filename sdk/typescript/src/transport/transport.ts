@@ -8,7 +8,8 @@ import { describe } from "../values/failure.js";
 import { parse, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import { type Connection, type Source, tlsSource, tokenSource } from "./connection.js";
-import { Pool, type Request } from "./pool.js";
+import { Failover, type Route } from "./failover.js";
+import type { Dial, Reply, Request } from "./pool.js";
 import { Positions } from "./positions.js";
 import { proxyError } from "./proxies.js";
 
@@ -46,12 +47,11 @@ export class Transport {
   readonly positions = new Positions();
   readonly #token: Source<string> | undefined;
   readonly #tls: Source<SecureContext> | undefined;
-  readonly #pool: Pool;
-  #current = 0;
+  readonly #failover: Failover;
 
   constructor(connection: Connection, logger: Logger) {
     this.connection = connection;
-    this.#pool = new Pool(connection);
+    this.#failover = new Failover(connection, (route, dial, signal) => this.#probe(route, dial, signal));
     this.#token = tokenSource(connection, logger);
     this.#tls = tlsSource(connection, logger);
   }
@@ -84,7 +84,8 @@ export class Transport {
 
   /** Sends one request with JSON. */
   async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
-    return this.request(method, stringify(body), timeoutMs, signal, (json) => parse(json.toString()) as T);
+    const { wait_ms } = body as { wait_ms?: number };
+    return this.request(method, stringify(body), timeoutMs, signal, (json) => parse(json.toString()) as T, wait_ms);
   }
 
   /** Sends JSON, bytes, or a GET without a body. After a transient error, later requests go to the next node. */
@@ -94,33 +95,33 @@ export class Transport {
     timeoutMs: number,
     signal: AbortSignal | undefined,
     read: (body: Buffer) => T,
+    waitMs = 0,
   ): Promise<T> {
     if (requestGuard.blocks?.()) return new Promise(() => undefined);
     signal?.throwIfAborted();
-    const { nodes, cluster } = this.connection;
-    const index = this.#current;
-    const url = `${nodes[index] ?? ""}/api/v1/${route}`;
-    const headers: Request["headers"] = {};
-    if (body) headers["content-type"] = typeof body === "string" ? "application/json" : "application/octet-stream";
-    if (accepted[route]) headers["holdfast-accept"] = accepted[route];
-    if (route === "PollJobs") Object.assign(headers, this.positions.headers());
-    if (cluster) headers["holdfast-cluster"] = cluster;
+    const failover = this.#failover;
+    const { node, pool } = failover.route;
+    const url = this.#url(node, route);
     const token = this.#token?.();
-    if (token) headers.authorization = `Bearer ${token}`;
+    const headers = this.#headers(route, body, token);
 
     const controller = new AbortController();
     const sent: Request = { method: body ? "POST" : "GET", headers, body, signal: controller.signal };
     const abort = () => controller.abort();
     signal?.addEventListener("abort", abort);
     const cancelTimeout = patientTimeout(timeoutMs, abort);
+    // An upload may be making progress, which fetch does not reveal.
+    const pending = Buffer.isBuffer(body) ? undefined : failover.watch(waitMs, abort);
     try {
-      const reply = await this.#pool.send(url, sent, this.#tls?.());
+      const reply = await pool.send(url, sent, this.#tls?.(), pending);
+      failover.unwatch(pending);
+      failover.responded(node, reply.answer);
       if (reply.status !== 200) {
         // A proxy may close the connection before its error page is complete.
         const text = await reply.body().then(String, () => "");
         throw nodeError(text) ?? proxyError(url.replace(/\?.*/, ""), body, reply.status ?? 0, text);
       }
-      if (typeof reply.answer === "string") this.positions.observe(reply.answer);
+      if (reply.answer) this.positions.observe(reply.answer);
       const bytes = await reply.body().catch((error: unknown) => {
         // The reader of a value has to count the responses that were cut short.
         if (body || controller.signal.aborted) throw error;
@@ -130,6 +131,12 @@ export class Transport {
     } catch (cause) {
       signal?.throwIfAborted();
       if (endsPrerendering(cause)) throw cause;
+      // A probe has found a route that works, whereas the next address may be the silent leader's.
+      const rerouted = pending !== undefined && pending.abandonAt < Infinity;
+      if (rerouted && controller.signal.aborted) {
+        const message = `no response from ${url}: the node is silent, or the leader has changed`;
+        throw new HoldfastError("OutcomeUnknown", message, { definite: false });
+      }
       const why = controller.signal.aborted ? `timed out after ${timeoutMs} ms` : describe(cause);
       const error =
         cause instanceof HoldfastError
@@ -140,14 +147,37 @@ export class Transport {
         const message = "the call began with a token that has since been replaced: retry it";
         throw new HoldfastError("NoLeader", message, { definite: error.definite, cause });
       }
-      if (isTransient(error) && this.#current === index) this.#current = (index + 1) % nodes.length;
+      if (rerouted || !isTransient(error)) throw error;
+      failover.failed(node);
       // Handshakes would add to an overload, but another node may reach the value store.
-      if (isTransient(error) && (error.code !== "Overloaded" || typeof body !== "string")) this.#pool.reconnect();
+      if (error.code !== "Overloaded" || typeof body !== "string") pool.reconnect();
       throw error;
     } finally {
+      failover.unwatch(pending);
       cancelTimeout();
       signal?.removeEventListener("abort", abort);
     }
+  }
+
+  /** Every release serves this call locally, and to every role. */
+  #probe({ node, pool }: Route, dial: Dial, signal: AbortSignal): Promise<Reply> {
+    const headers = this.#headers("DurabilityTier", "{}", this.#token?.());
+    const sent: Request = { method: "POST", headers, body: "{}", signal };
+    return pool.send(this.#url(node, "DurabilityTier"), sent, this.#tls?.(), dial);
+  }
+
+  #url(node: number, route: string): string {
+    return `${this.connection.nodes[node] ?? ""}/api/v1/${route}`;
+  }
+
+  #headers(route: string, body: Request["body"], token: string | undefined): Request["headers"] {
+    const headers: Request["headers"] = {};
+    if (body) headers["content-type"] = typeof body === "string" ? "application/json" : "application/octet-stream";
+    if (accepted[route]) headers["holdfast-accept"] = accepted[route];
+    if (route === "PollJobs") Object.assign(headers, this.positions.headers());
+    if (this.connection.cluster) headers["holdfast-cluster"] = this.connection.cluster;
+    if (token) headers.authorization = `Bearer ${token}`;
+    return headers;
   }
 }
 

@@ -341,3 +341,13 @@ export type Outcome =
   | { result: Encoded; unreached: string[]; continues?: true }
   | { failure: Failure; workflow?: WorkflowEnd }
   | { release: true };
+
+/** The header Holdfast-Answer. */
+export interface AnswerInfo {
+  cluster_id: string;
+  revision: number | bigint;
+  word: number | bigint;
+  term?: number;
+  leader_id?: string;
+  last_contact_ms?: number;
+}
