@@ -127,7 +127,7 @@ func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if f.Binary, err = gobuild.Holdfast(cmd.Context(), dir, f.BuildFlags()...); err != nil {
+	if f.Binary, err = gobuild.Package(cmd.Context(), f.NodePackage(), dir, f.BuildFlags()...); err != nil {
 		return err
 	}
 	if f.Upgrades() {

@@ -11,9 +11,11 @@ import (
 // an unexpected node exit. found is false for injected faults.
 func BrokenBy(fault string) (broken Sentence, found bool) {
 	broken, found = map[string]Sentence{
-		history.NodeExit:  NodesStay,
-		history.Intrusion: IntrudersStayOut,
-		history.OldCopy:   OldCopiesEnd,
+		history.NodeExit:       NodesStay,
+		history.Intrusion:      IntrudersStayOut,
+		history.OldCopy:        OldCopiesEnd,
+		history.StrandedClient: ClientsFollow,
+		history.LostLease:      HoldersKeepLeases,
 	}[fault]
 	return broken, found
 }

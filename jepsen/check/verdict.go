@@ -136,7 +136,9 @@ const (
 	OldCopiesEnd     Sentence = "a node with a rolled-back data directory exits if a running member knows that its log was longer"
 	IntrudersStayOut Sentence = "no unauthenticated or unauthorized call succeeds"
 	// Covers G12.
-	LeaderReturns Sentence = "after every fault, the cluster recovers and serves through every node"
+	LeaderReturns     Sentence = "after every fault, the cluster recovers and serves through every node"
+	ClientsFollow     Sentence = "running clients, holders, workers and watchers work again within ten seconds of the cluster, even if its nodes have moved or were replaced"
+	HoldersKeepLeases Sentence = "a holder keeps its lease while all nodes are replaced, one after another"
 )
 
 // The checked guarantees of trees.

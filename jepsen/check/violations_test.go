@@ -337,6 +337,14 @@ func TestEveryKindOfViolationIsFound(t *testing.T) {
 			h.Faults = []history.Fault{{Name: history.OldCopy, Phase: history.Begin, Detail: "n1 went on"}}
 			return true
 		}, OldCopiesEnd},
+		{"a running client does not follow the cluster", func(h *history.History) bool {
+			h.Faults = []history.Fault{{Name: history.StrandedClient, Phase: history.Begin, Detail: "c1 got no response"}}
+			return true
+		}, ClientsFollow},
+		{"a holder loses its lease during a replacement", func(h *history.History) bool {
+			h.Faults = []history.Fault{{Name: history.LostLease, Phase: history.Begin, Detail: "the lease expired"}}
+			return true
+		}, HoldersKeepLeases},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			for seed := range uint64(50) {

@@ -106,6 +106,10 @@ const (
 	Intrusion = "intrusion"
 	// OldCopy is a node that kept running with a rolled-back data directory.
 	OldCopy = "old copy"
+	// StrandedClient is a running client that did not reach the cluster after a fault.
+	StrandedClient = "stranded client"
+	// LostLease is a lease that its holder lost while the nodes were replaced.
+	LostLease = "lost lease"
 )
 
 // Fault records that a fault reached a phase.

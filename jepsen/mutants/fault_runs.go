@@ -111,7 +111,7 @@ func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error
 			}
 		}
 	}
-	if o.Binary, err = gobuild.Holdfast(ctx, options.Dir, flags...); err != nil {
+	if o.Binary, err = gobuild.Package(ctx, o.NodePackage(), options.Dir, flags...); err != nil {
 		return f, err
 	}
 	var failures error

@@ -84,9 +84,8 @@ func (w *World) takeSnapshot(ctx context.Context, n *localcluster.Node) (err err
 	return nil
 }
 
-// mayLeave returns the one node that must stay, and those that may be replaced. Clients know only
-// the initial nodes and discover others through the leader, so they could not reach the cluster if
-// all initial nodes were gone.
+// mayLeave returns the one node that must stay, and those that may be replaced. Clients start with
+// the initial addresses, and only runs with [drawReplace] are prepared for all of those to be gone.
 func (w *World) mayLeave() (stays *localcluster.Node, others []*localcluster.Node) {
 	nodes := w.Cluster.Nodes()
 	return nodes[0], nodes[1:]

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/hosts"
 	"github.com/holdfast-registry/holdfast/jepsen/powerloss"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -22,6 +23,9 @@ import (
 type World struct {
 	Cluster *localcluster.Cluster
 	Network faultnet.Network
+	// Hosts has the nodes' names if a nemesis needs them. moves counts the moves so far.
+	Hosts *hosts.Table
+	moves int
 	// Admin makes admin calls to the cluster.
 	Admin interface {
 		registry.Admin
@@ -156,6 +160,10 @@ type Nemesis struct {
 	Fills bool
 	// MovesClock means that the cluster's clock can jump ahead by more than a retention period.
 	MovesClock bool
+	// MovesNodes means that nodes change their IP addresses, and needs World.Hosts.
+	MovesNodes bool
+	// ReplacesNodes means that none of the initial nodes remains.
+	ReplacesNodes bool
 	// Cannot returns why it is unsupported on this machine and network, or "". It may be nil.
 	Cannot func(faultnet.Network) string
 	// Draw generates a fault, given the current leader.
@@ -216,6 +224,14 @@ func All() []Nemesis {
 		},
 		{Name: "intruder", Help: "impersonate a node, and make calls that the credentials do not allow; all must be rejected", Draw: drawIntruder, TLS: true},
 		{Name: "membership", Help: "remove a node permanently, and add a new one under a new ID", Draw: drawMembership, Alone: true, Nodes: 2},
+		{
+			Name: "move", Help: "restart one or all nodes under the same names at new IP addresses; running clients must follow",
+			Draw: drawMove, Alone: true, MovesNodes: true, Cannot: cannotMove,
+		},
+		{
+			Name: "replace", Help: "replace all nodes, one after another; running clients must follow, and keep their leases",
+			Draw: drawReplace, Alone: true, ReplacesNodes: true,
+		},
 	}
 }
 

@@ -92,6 +92,11 @@ func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round,
 	}
 	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; lasted %v, recovered in %v%s\n", began.Seconds(), number, detail,
 		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ops)
+	if r.movesNodes() || r.replacesNodes() {
+		if err := r.checkClients(context.WithoutCancel(ctx), number, chosen); err != nil {
+			return round, err
+		}
+	}
 	return round, r.recorder.Flush()
 }
 
@@ -129,11 +134,16 @@ func (r *run) harm(ctx context.Context, faults []nemesis.Fault, mark func(histor
 func (r *run) heal() error {
 	err := r.world.Heal()
 	for _, f := range r.world.Findings() {
-		r.faults++
-		r.recorder.Fault(history.Fault{Name: f.Name, Number: r.faults, Phase: history.Begin, Detail: f.Detail})
-		r.recorder.Fault(history.Fault{Name: f.Name, Number: r.faults, Phase: history.Recovered})
+		r.recordFinding(f)
 	}
 	return err
+}
+
+// recordFinding records a fault that Holdfast itself caused.
+func (r *run) recordFinding(f nemesis.Finding) {
+	r.faults++
+	r.recorder.Fault(history.Fault{Name: f.Name, Number: r.faults, Phase: history.Begin, Detail: f.Detail})
+	r.recorder.Fault(history.Fault{Name: f.Name, Number: r.faults, Phase: history.Recovered})
 }
 
 // recover waits until the cluster serves through every node. A node that exits meanwhile is

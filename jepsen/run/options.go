@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/hosts"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/netns"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -34,7 +35,7 @@ const WorkerCommand, TellerCommand, ListenerCommand, WorkflowsCommand = "worker"
 
 // Options say what a run is.
 type Options struct {
-	// Binary is the path that process.Build returned.
+	// Binary is a build of NodePackage with BuildFlags.
 	Binary string `json:"binary"`
 	// Programs are those that a nemesis upgrades through, where Upgrades tells that
 	// there must be some. The first is that of Binary.
@@ -98,6 +99,15 @@ func (o Options) BuildFlags() []string {
 	return []string{"-tags=" + strings.Join(tags, ",")}
 }
 
+// NodePackage returns the main package of the nodes of a run.
+func (o Options) NodePackage() string {
+	chosen, _ := nemesis.ByNames(o.Nemeses) // Check tells about errors
+	if slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.MovesNodes }) {
+		return hosts.NodePackage
+	}
+	return "github.com/holdfast-registry/holdfast/cmd/holdfast"
+}
+
 // expiresTrees reports whether the run has retention rules. Released nodes wait ten minutes before
 // they apply one, a fill must not shrink, and a jump of the clock would expire trees that no
 // operator has read yet.
@@ -106,6 +116,12 @@ func (o Options) expiresTrees() bool {
 	chosen, _ := nemesis.ByNames(o.Nemeses)
 	return w.Workers && o.Time > history.TreeRetention &&
 		!slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades || n.Fills || n.MovesClock })
+}
+
+// fills reports whether a nemesis fills the state.
+func (o Options) fills() bool {
+	chosen, _ := nemesis.ByNames(o.Nemeses)
+	return slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Fills })
 }
 
 // Upgrades tells whether a nemesis upgrades the nodes.
@@ -231,6 +247,7 @@ func prepare(o Options) (s *setup, err error) {
 
 // cannot says why a nemesis is not used in this run, or nothing.
 func (s *setup) cannot(n nemesis.Nemesis) string {
+	changesAddrs := n.MovesNodes || n.ReplacesNodes
 	switch {
 	case n.TLS && !s.TLS:
 		return "it needs --tls"
@@ -244,6 +261,14 @@ func (s *setup) cannot(n nemesis.Nemesis) string {
 		return "a jump of the clock suspends the retention that this workload checks"
 	case n.Fills && s.Upgrades():
 		return "released nodes, with which the upgrade nemesis starts, have no headroom"
+	case changesAddrs && s.workload.SDKs && !s.workload.Locks:
+		return "it does not support workload " + s.Workload
+	case changesAddrs && s.Upgrades():
+		return "released nodes, with which the upgrade nemesis starts, neither resolve the harness's names nor report their members"
+	case changesAddrs && s.fills():
+		return "a full state would reject the jobs and locks that check the running clients"
+	case n.MovesNodes && s.TLS:
+		return "the certificates of --tls lack the nodes' names"
 	case n.Cannot != nil:
 		return n.Cannot(s.network)
 	}

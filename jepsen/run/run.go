@@ -68,6 +68,9 @@ type run struct {
 	watchers *workload.Watchers
 	// workers is nil if the workload has none.
 	workers *workload.Workers
+	// clients are those of the workload, and residents is nil unless startResidents has started them.
+	clients   []*client.Client
+	residents *workload.Residents
 	// sdks is nil unless the workload is one of package sdkload.
 	sdks sdkLoad
 	// random generates the faults from source, whose state is saved before each fault.
@@ -76,7 +79,7 @@ type run struct {
 	began, loadBegan time.Time
 	// onVolumes means that nodes have dedicated file systems.
 	onVolumes bool
-	// faults counts the faults so far, and stuck is set if the cluster failed to recover.
+	// faults counts the faults so far, and stuck is set if the cluster or a client failed to recover.
 	faults int
 	stuck  bool
 }
@@ -106,6 +109,9 @@ func Run(ctx context.Context, options Options) (result *Result, err error) {
 	if r.watchers != nil {
 		failure = errors.Join(failure, r.watchers.Close())
 	}
+	if r.residents != nil {
+		failure = errors.Join(failure, r.residents.Close())
+	}
 	if r.sdks != nil {
 		failure = errors.Join(failure, r.sdks.Close())
 	}
@@ -126,6 +132,9 @@ func (r *run) takeDown() (err error) {
 	}
 	if r.world != nil {
 		err = errors.Join(err, r.world.CloseVolumes())
+		if r.world.Hosts != nil {
+			r.world.Hosts.Close()
+		}
 	}
 	return err
 }
@@ -155,6 +164,11 @@ func (r *run) build() (err error) {
 		options.Front = n.Front
 	case *netns.Namespaces:
 		options.Place = n.Place
+	}
+	if r.movesNodes() {
+		if err := r.nameNodes(&options); err != nil {
+			return err
+		}
 	}
 	if r.cluster, err = localcluster.NewCluster(options); err != nil {
 		return err
@@ -228,6 +242,9 @@ func (r *run) underLoad(ctx context.Context) error {
 		return err
 	}
 	r.watchers.Start(ctx)
+	if err := r.startResidents(ctx); err != nil {
+		return err
+	}
 	if r.sdks != nil {
 		r.sdks.Start(ctx)
 		return strike(ctx)
@@ -247,6 +264,7 @@ func (r *run) underLoad(ctx context.Context) error {
 			return err
 		}
 		defer c.Close()
+		r.clients = append(r.clients, c)
 		clients = append(clients, lanes...)
 	}
 	for i := range readersPerNode * r.Nodes {
@@ -276,9 +294,10 @@ func (r *run) underLoad(ctx context.Context) error {
 		}
 		defer sessionless.Close()
 		r.workers = workload.NewWorkers(r.recorder, r.admin, patient, sessionless, []string{r.Worker, WorkerCommand}, worker.Options{
-			Addrs: r.cluster.Addrs(), Seed: r.Seed, CA: ca, Token: token,
+			Addrs: r.cluster.Addrs(), Hosts: r.hostsDir(), Seed: r.Seed, CA: ca, Token: token,
 		})
 		r.workers.Quota, r.workers.ExpiresTrees = r.quota, r.expiresTrees()
+		r.workers.CurrentAddrs = r.currentAddrs()
 		working.Go(func() { failed = r.workers.Run(ctx) })
 	}
 	working.Go(func() { r.workload.Run(ctx, clients, r.Seed, r.Time) })
@@ -335,7 +354,9 @@ func (r *run) drain(ctx context.Context) error {
 func (r *run) readBack(ctx context.Context) error {
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	r.watchers.Retire(r.cluster.Addrs())
+	if !r.replacesNodes() {
+		r.watchers.Retire(r.cluster.Addrs())
+	}
 	if err := workload.ReadBack(reading, workload.NewClient("reader", r.admin, r.recorder), r.recorder.Processes()); err != nil {
 		return fmt.Errorf("read back: %w", err)
 	}

@@ -79,6 +79,9 @@ func TestNemesesThatLackSomethingAreLeftOut(t *testing.T) {
 		{3, "upgrade,old-folder", "next version"},
 		{3, "kill,intruder", "needs --tls"},
 		{3, "kill,fill", "needs --workload jobs"},
+		{3, "kill,replace", ""},
+		{3, "upgrade,replace", "released nodes"},
+		{3, "upgrade,move", "released nodes"},
 	} {
 		s, err := prepare(Options{Nodes: test.nodes, Clients: 1, Time: time.Second, Workload: "log", Nemeses: test.nemeses, Net: NetProxy})
 		if err != nil {

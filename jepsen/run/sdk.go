@@ -78,7 +78,8 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 		}
 		r.sdks = failures
 	case r.workload.Locks:
-		locks, err := workload.NewLocks(ctx, r.recorder, r.admin, []string{r.Worker, WorkerCommand}, worker.Options{Addrs: r.cluster.Addrs(), Seed: r.Seed})
+		workerOptions := worker.Options{Addrs: r.cluster.Addrs(), Hosts: r.hostsDir(), Seed: r.Seed}
+		locks, err := workload.NewLocks(ctx, r.recorder, r.admin, []string{r.Worker, WorkerCommand}, workerOptions, r.currentAddrs())
 		if err != nil {
 			return err
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/hosts"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -47,6 +48,8 @@ type Options struct {
 	Release int `json:"release"`
 	// Outages tells that the provider is down at times.
 	Outages bool `json:"outages"`
+	// Hosts is the directory for [hosts.UseResolver], if Addrs has names.
+	Hosts string `json:"hosts,omitempty"`
 	// Locks makes the worker use locks instead of running jobs.
 	Locks bool `json:"locks,omitempty"`
 	// Began is when the history began.
@@ -85,6 +88,9 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	w := &worker{out: json.NewEncoder(out), passes: make(map[uint64]int)}
 	if err := json.NewDecoder(in).Decode(&w.Options); err != nil {
 		return err
+	}
+	if w.Hosts != "" {
+		hosts.UseResolver(w.Hosts)
 	}
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
 	ctx, shutdown := newShutdown(ctx)

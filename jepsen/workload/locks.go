@@ -18,15 +18,18 @@ type Locks struct {
 	failures [workerCount]error
 }
 
-// NewLocks registers the counter. program and options are as for [NewWorkers].
-func NewLocks(ctx context.Context, recorder *history.Recorder, c *client.Client, program []string, options worker.Options) (*Locks, error) {
+// NewLocks registers the counter. program and options are as for [NewWorkers], and currentAddrs
+// is [Workers.CurrentAddrs].
+func NewLocks(ctx context.Context, recorder *history.Recorder, c *client.Client, program []string, options worker.Options, currentAddrs func() []string) (*Locks, error) {
 	counter := registration(worker.Counter, "", registry.FencingRequired)
 	counter.EventTypes[0].Name = worker.Increment
 	if _, err := c.RegisterProcess(ctx, counter); err != nil {
 		return nil, err
 	}
 	options.Locks = true
-	return &Locks{workers: NewWorkers(recorder, c, c, c, program, options)}, nil
+	workers := NewWorkers(recorder, c, c, c, program, options)
+	workers.CurrentAddrs = currentAddrs
+	return &Locks{workers: workers}, nil
 }
 
 // Start runs workers until load is done.

@@ -30,6 +30,8 @@ type Workers struct {
 	Quota uint64
 	// ExpiresTrees, if it is set before Run, leaves the trees that are not pruned to retention rules.
 	ExpiresTrees bool
+	// CurrentAddrs, if it is set before Run, replaces the initial addresses for each worker that starts.
+	CurrentAddrs func() []string
 	// belowQuota is locked during each fill.
 	belowQuota sync.Mutex
 	quotaSeen  quotaSituations

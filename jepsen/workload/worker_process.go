@@ -58,6 +58,9 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	options := ws.options
 	options.Name, options.Concurrency, options.Seed = name, concurrency, uint64(ws.draw(1<<30))
 	options.Release = ws.drawRelease()
+	if ws.CurrentAddrs != nil {
+		options.Addrs = ws.CurrentAddrs()
+	}
 	in, err := json.Marshal(options)
 	if err != nil {
 		return nil, err
