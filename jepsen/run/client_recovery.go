@@ -37,12 +37,11 @@ func (r *run) startResidents(ctx context.Context) (err error) {
 func (r *run) checkClients(ctx context.Context, fault int, chosen []nemesis.Nemesis) error {
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
-	// A new client submits the jobs, so that a failure is the fault of the running one.
-	fresh, err := client.Dial(r.cluster.Addrs(), r.cluster.Credentials())
-	if err != nil {
+	// A new client submits the jobs, so that a failure is the fault of a running one. The nemeses
+	// need it too: a client never abandons a membership change on a connection that has gone silent.
+	if err := r.renewAdmin(); err != nil {
 		return err
 	}
-	defer fresh.Close()
 
 	var checks []func() error
 	for i, c := range r.clients {
@@ -51,8 +50,8 @@ func (r *run) checkClients(ctx context.Context, fault int, chosen []nemesis.Neme
 	var lost error
 	if r.residents != nil {
 		checks = append(checks,
-			func() error { return r.residents.CheckWorker(ctx, fresh) },
-			func() error { return r.residents.CheckWatcher(ctx, fresh) },
+			func() error { return r.residents.CheckWorker(ctx, r.admin) },
+			func() error { return r.residents.CheckWatcher(ctx, r.admin) },
 			func() (err error) {
 				lost, err = r.residents.CheckHolder(ctx)
 				return err

@@ -62,8 +62,10 @@ type run struct {
 	*setup
 	cluster  *localcluster.Cluster
 	recorder *history.Recorder
-	admin    *client.Client
 	world    *nemesis.World
+	// admin is the harness's own client, and the last of admins.
+	admin  *client.Client
+	admins []*client.Client
 	// watchers follow streams from the start of the load until after the final reads.
 	watchers *workload.Watchers
 	// workers is nil if the workload has none.
@@ -127,8 +129,8 @@ func (r *run) takeDown() (err error) {
 	if r.cluster != nil {
 		err = r.cluster.Close()
 	}
-	if r.admin != nil {
-		err = errors.Join(err, r.admin.Close())
+	for _, admin := range r.admins {
+		err = errors.Join(err, admin.Close())
 	}
 	if r.world != nil {
 		err = errors.Join(err, r.world.CloseVolumes())
@@ -173,14 +175,24 @@ func (r *run) build() (err error) {
 	if r.cluster, err = localcluster.NewCluster(options); err != nil {
 		return err
 	}
-	dial := func(addrs ...string) (*client.Client, error) {
-		return client.Dial(addrs, r.cluster.Credentials(), client.WithAttemptTimeout(2*time.Second), client.WithRetryTimeout(4*time.Second))
-	}
-	if r.admin, err = dial(r.cluster.Addrs()...); err != nil {
+	r.world.Cluster = r.cluster
+	r.world.Dial = func(addr string) (nemesis.Admin, error) { return r.dialAdmin(addr) }
+	return r.renewAdmin()
+}
+
+func (r *run) dialAdmin(addrs ...string) (*client.Client, error) {
+	return client.Dial(addrs, r.cluster.Credentials(), client.WithAttemptTimeout(2*time.Second), client.WithRetryTimeout(4*time.Second))
+}
+
+// renewAdmin gives the harness a new client for the current nodes. Earlier ones stay open, because
+// the workload may use them.
+func (r *run) renewAdmin() error {
+	admin, err := r.dialAdmin(r.cluster.Addrs()...)
+	if err != nil {
 		return err
 	}
-	r.world.Cluster, r.world.Admin = r.cluster, r.admin
-	r.world.Dial = func(addr string) (nemesis.Admin, error) { return dial(addr) }
+	r.admin, r.world.Admin = admin, admin
+	r.admins = append(r.admins, admin)
 	return nil
 }
 
