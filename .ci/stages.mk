@@ -104,6 +104,7 @@ $(call stage, older-releases-typescript, alone,  release,         binary postgre
 $(call stage, faults.short,              alone,  gate,            jepsen)
 $(call stage, faults.jobs,               alone,  full,            jepsen)
 $(call stage, faults.locks,              alone,  full,            jepsen)
+$(call stage, faults.moved-nodes,        alone,  full,            jepsen)
 $(call stage, faults.conversations,      alone,  full,            jepsen)
 $(call stage, faults.failure-handlers,   alone,  full,            jepsen)
 $(call stage, faults.full-state,         alone,  full,            jepsen)

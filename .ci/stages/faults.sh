@@ -32,6 +32,7 @@ stage-faults() {
 	locks)
 		inject --workload locks --time 15s --nemesis kill,pause,partition --require lease-shared,release-repeated
 		;;
+	moved-nodes) inject --workload locks --time 25s --nemesis move,replace ;;
 	conversations)
 		inject --workload conversations --time 15s --continues 50 --nemesis kill,pause,partition --require continued-as-new,successor,late-repeat
 		;;
