@@ -130,7 +130,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 		ctx, cancel = context.WithTimeout(ctx, maxReadWait)
 		defer cancel()
 	}
-	index, err := n.config.Peers.ReadIndex(ctx, leader.Fields.LeaderID)
+	index, err := n.readIndexOf(ctx, leader.Fields.LeaderID)
 	if err == nil {
 		err = n.replica.awaitApplied(ctx, index)
 	}
@@ -140,6 +140,26 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	}
 	return registry.Errorf(registry.CodeNoLeader, registry.Fields{},
 		"node %s failed to catch up with the leader, try again: %v", n.config.ID, err)
+}
+
+// readIndexOf asks the leader for a read index. It gives up once another node leads, because a leader
+// that has frozen never responds.
+func (n *Node) readIndexOf(ctx context.Context, leaderID string) (uint64, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		for ctx.Err() == nil {
+			changed := n.leader.changes()
+			if current := n.raft.leaderID(); current != "" && current != leaderID {
+				cancel()
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return n.config.Peers.ReadIndex(ctx, leaderID)
 }
 
 // ReadIndex returns a log index that covers every write acknowledged before the call. A follower

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -176,6 +177,28 @@ func TestWatchChanges_RestoreCompactsOlderCursors(t *testing.T) {
 		}
 		if page, _, err := behind.WatchChanges(present.Cursor); err != nil || len(page.Changes) != 1 || page.Changes[0].ProcessID != "later" {
 			t.Errorf("%+v, %v", page, err)
+		}
+	})
+}
+
+// frozenPeers never respond to a request for a read index.
+type frozenPeers struct{ Peers }
+
+func (frozenPeers) ReadIndex(ctx context.Context, _ string) (uint64, error) {
+	<-ctx.Done()
+	return 0, ctx.Err()
+}
+
+func TestCatchUp_StopsWaitingForADeposedLeader(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, func(config *Config) { config.Peers = frozenPeers{config.Peers} })
+		leader := c.leader()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		c.partition(leader.config.ID)
+		err := c.others(leader)[0].CatchUp(ctx)
+		if !errors.Is(err, registry.ErrNoLeader) || ctx.Err() != nil {
+			t.Errorf("got %v, and the context has %v", err, ctx.Err())
 		}
 	})
 }

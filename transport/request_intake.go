@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc"
@@ -105,6 +106,10 @@ func (c *calls) receiving(method string, handle grpc.MethodHandler) grpc.MethodH
 		// The pipeline and the HTTP API have authenticated their caller before they read.
 		if localCallOf(ctx) == nil {
 			in.denial = c.gate.preflight(ctx, method)
+		}
+		// A lease holder's probe must find another cluster, although that one does not know its token.
+		if in.denial != nil && method == pb.Registry_DurabilityTier_FullMethodName {
+			in.denial = cmp.Or(c.checkCluster(ctx), in.denial)
 		}
 		if in.denial != nil && !admitsAnonymous(method) {
 			return nil, c.reject(method, in.denial)

@@ -147,7 +147,7 @@ func NewServer(config ServerConfig) *Server {
 	calls.audit.hold, _ = config.Backend.(jobHolder)
 	if config.Callers != nil {
 		calls.gate = &authGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, denials: rejectionLog{logger: log}}
-		inner = append([]grpc.UnaryServerInterceptor{calls.expectedByProbe, calls.gate.unary}, inner...)
+		inner = append([]grpc.UnaryServerInterceptor{calls.gate.unary}, inner...)
 	}
 	cpu, ending := newCPUSlots(), newEnding()
 	if config.Node == nil {
@@ -282,17 +282,6 @@ func (c *calls) expected(ctx context.Context, request any, _ *grpc.UnaryServerIn
 	if refused := c.checkCluster(ctx); refused != nil {
 		c.setTrailer(ctx, registry.AnswerInfo{})
 		return nil, refused
-	}
-	return handle(ctx, request)
-}
-
-// expectedByProbe applies checkCluster to a probe before its token is checked, as for a stream. A lease
-// holder thus learns that another cluster has taken over, although that one does not know its token.
-func (c *calls) expectedByProbe(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if info.FullMethod == pb.Registry_DurabilityTier_FullMethodName {
-		if refused := c.checkCluster(ctx); refused != nil {
-			return nil, refused
-		}
 	}
 	return handle(ctx, request)
 }

@@ -31,9 +31,9 @@ var answerForms = byMessage(
 	write(wire.ProcessLeaseFromPB), write(wire.ProcessLeaseClaimOutcomeFromPB), write(wire.WorkCountFromPB), write(wire.ProcessChangeFromPB),
 	write(wire.UsageFromPB), write(wire.BudgetStatusFromPB), write(wire.LimitStepsFromPB),
 	write(wire.TokenFromPB), write(wire.ClusterStatusResult), write(wire.VerifyStateResult),
-	write(func(m *pb.DurabilityTierResponse) (map[string]registry.DurabilityTier, error) {
+	write(func(m *pb.DurabilityTierResponse) (map[string]any, error) {
 		tier, err := wire.DurabilityTierResult(m)
-		return map[string]registry.DurabilityTier{"tier": tier}, err
+		return map[string]any{"tier": tier, "node_id": m.GetNodeId(), "member_addrs": append([]string{}, m.GetMemberAddrs()...)}, err
 	}),
 	write(func(m *pb.ChangeCursor) (string, error) { return wire.ChangeCursorFromPB(m).String(), nil }),
 	write(func(m *pb.ErrorDetail) (registry.ErrorJSON, error) {
