@@ -25,6 +25,8 @@ type fakeCluster struct {
 	t *testing.T
 	// released nodes report neither their ID, the members nor a term to a probe.
 	released bool
+	// busy makes every message of a watch a change, so that no silence causes a probe.
+	busy bool
 
 	mu      sync.Mutex
 	members []*clusterNode
@@ -182,7 +184,7 @@ func (c *fakeCluster) watch(n *clusterNode, stream grpc.ServerStream) error {
 	for stream.Context().Err() == nil {
 		c.mu.Lock()
 		message, frozen := &pb.WatchChangesResponse{}, n.frozen
-		if c.term > reported && !n.cutOff {
+		if (c.busy || c.term > reported) && !n.cutOff {
 			reported = c.term
 			message = wire.WatchedChangesToPB(registry.WatchedChanges{
 				Changes: []registry.ProcessChange{{Revision: c.term, ProcessID: "p", Life: 1, Kind: registry.ChangeRegistered}},

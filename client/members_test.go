@@ -49,11 +49,12 @@ func TestMembers_WholeClusterIsReplaced(t *testing.T) {
 		mustEndWithin(t, time.Second, func() error { return readCall(registry.WithReadLevel(t.Context(), registry.Stale), c) })
 	})
 	inSimulatedTime(t, "OnlyAWatch", func(t *testing.T, cluster *fakeCluster) {
+		cluster.busy = true
 		c := mustDial(t, cluster.addrs())
-		watch := c.WatchChanges(registry.ChangeCursor{})
-		mustEndWithin(t, time.Second, func() error { return awaitTerm(t, watch, 1) })
+		watch, watched := c.WatchChanges(registry.ChangeCursor{}), make(chan error, 1)
+		go func() { watched <- awaitTerm(t, watch, 2) }()
 		replaceAll(cluster, func() { awaitMembers(t, cluster, c) })
-		mustEndWithin(t, time.Second, func() error { return awaitTerm(t, watch, 2) })
+		mustEndWithin(t, time.Second, func() error { return <-watched })
 	})
 	inSimulatedTime(t, "AnotherClusterTakesTheAddresses", func(t *testing.T, cluster *fakeCluster) {
 		given := cluster.members[0]
