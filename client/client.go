@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/resolver"
 
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -194,7 +195,8 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	o.pipeline = !slices.ContainsFunc(o.dial, mayObserveCalls)
-	targets := &targets{connect: o.connect, byAddr: make(map[string]*target), draining: make(map[*target]bool)}
+	targets := &targets{byAddr: make(map[string]*target), draining: make(map[*target]bool)}
+	targets.connect = func(to *target) (*grpc.ClientConn, error) { return o.connect(to, &targets.troubleAt) }
 	o.dial = append(append(who, grpc.WithPerRPCCredentials(targets)), o.dial...)
 	if addrs = rules.Members(addrs); len(addrs) == 0 {
 		return nil, invalid("addrs", "address list is empty: give at least one host:port, for example %s", DefaultAddrs)
@@ -258,9 +260,9 @@ func (c *Client) Close() error {
 func (c *Client) Context() context.Context { return c.ctx }
 
 // connect makes a connection. The user's options come last, so they win.
-func (o *options) connect(addr string) (*grpc.ClientConn, error) {
+func (o *options) connect(to *target, troubleAt *instant) (*grpc.ClientConn, error) {
 	dial := []grpc.DialOption{
-		grpc.WithTransportCredentials(explained{o.transport, addr, o.tls != nil}),
+		grpc.WithTransportCredentials(explained{o.transport, to.addr, o.tls != nil, &to.readAt}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			// Reconnect to a restarted node within a second.
 			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
@@ -283,11 +285,11 @@ func (o *options) connect(addr string) (*grpc.ClientConn, error) {
 	}
 	dial = append(dial, o.dial...)
 	// Of two resolvers for a scheme, the first wins.
-	names := &freshDNS{lookUp: o.lookUp}
-	if isName(addr) {
+	names := &freshDNS{lookUp: o.lookUp, troubleAt: troubleAt}
+	if isName(to.addr) && resolver.Get("dns") == builtinDNS {
 		dial = append(dial, grpc.WithResolvers(names))
 	}
-	conn, err := grpc.NewClient("dns:///"+addr, dial...)
+	conn, err := grpc.NewClient("dns:///"+to.addr, dial...)
 	names.conn = conn
 	if err != nil && o.token != nil && o.tls == nil {
 		err = errors.New("token authentication requires TLS: also set the cluster's CA certificate")

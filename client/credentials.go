@@ -95,8 +95,11 @@ func (o *options) credentials() ([]grpc.DialOption, error) {
 }
 
 // anonymous reports whether a secured cluster knows the client by stream tokens alone. Its probes would
-// be rejected, and would raise an alert about unknown callers.
-func (o *options) anonymous() bool { return o.tls != nil && o.tls.Cert == "" && o.token == nil }
+// be rejected, and would raise an alert about unknown callers. Dial options, which disable the
+// pipeline, may add a token.
+func (o *options) anonymous() bool {
+	return o.tls != nil && o.tls.Cert == "" && o.token == nil && o.pipeline
+}
 
 // nodeTLS builds a new TLS configuration for each connection, to pick up rotated files.
 type nodeTLS struct {

@@ -35,7 +35,8 @@
 //
 // Stale reads and node-local calls, such as [Client.TakeSnapshot], [Client.Diagnose] and
 // [Client.SetLogLevel], are served by the node that receives them. To target one node, dial only
-// its address.
+// its address. If a running client cannot connect to that node any more, another member serves its
+// stale reads and [Client.ClusterStatus].
 //
 // # TLS and authentication
 //

@@ -49,7 +49,13 @@ type target struct {
 	markGone context.CancelFunc
 	// probing is set during probeInBackground, and checking during check.
 	probing, checking atomic.Bool
+	// readAt is when the last bytes arrived, and cutOff says that the node has reported no leader.
+	readAt instant
+	cutOff bool
 }
+
+// isConnected is false for nil.
+func (n *target) isConnected() bool { return n != nil && n.conn.GetState() == connectivity.Ready }
 
 func (n *target) close() {
 	n.markGone()
@@ -62,7 +68,9 @@ func (n *target) close() {
 // addresses until it fails. A call never waits for a connection to a learned address, which may be
 // unreachable from this client.
 type targets struct {
-	connect func(addr string) (*grpc.ClientConn, error)
+	connect func(*target) (*grpc.ClientConn, error)
+	// troubleAt is when a call last failed over, or a node was last silent.
+	troubleAt instant
 	// membersHash is the hash that came with members.
 	membersHash atomic.Uint32
 
@@ -121,12 +129,13 @@ func (t *targets) add(addr string) (*target, error) {
 
 // newTarget returns an endpoint that connects when it is first used.
 func (t *targets) newTarget(addr string) (*target, error) {
-	conn, err := t.connect(addr)
-	if err != nil {
+	made := &target{addr: addr}
+	var err error
+	if made.conn, err = t.connect(made); err != nil {
 		return nil, err
 	}
-	gone, markGone := context.WithCancel(context.Background())
-	return &target{addr: addr, conn: conn, gone: gone, markGone: markGone}, nil
+	made.gone, made.markGone = context.WithCancel(context.Background())
+	return made, nil
 }
 
 // learn returns the endpoint for an address that a node has reported, or nil if there is no room for
@@ -153,7 +162,9 @@ type route int
 const (
 	toLeader route = iota
 	toAnyNode
-	// toGivenNode is for a client that names one node, and asks for that node's own view.
+	// The last two are for a client that names one node. A read of that node's own view goes elsewhere
+	// only while the node is unreachable, and a change to the node never does.
+	toGivenNodeFirst
 	toGivenNode
 )
 
@@ -163,11 +174,12 @@ func (t *targets) pick(via route) *target {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	picked := t.given[t.current]
-	if f := t.fallback; via != toGivenNode && f != nil && f.conn.GetState() == connectivity.Ready {
-		picked = f
+	mayLeave := via <= toAnyNode || via == toGivenNodeFirst && picked.conn.GetState() == connectivity.TransientFailure
+	if mayLeave && t.fallback.isConnected() {
+		picked = t.fallback
 	}
 	if l := t.leader; via == toLeader && l != nil && !time.Now().Before(l.avoidUntil) {
-		if l.conn.GetState() == connectivity.Ready {
+		if l.isConnected() {
 			picked = l
 		} else {
 			l.conn.Connect() // gRPC does not reconnect an idle connection by itself
@@ -190,7 +202,8 @@ func (t *targets) prefer(to *target) {
 func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !isCutOff(answer) {
+	from.cutOff = isCutOff(answer)
+	if !from.cutOff {
 		from.heardAt = time.Now()
 	}
 	if t.cluster == "" {
@@ -224,7 +237,7 @@ func (t *targets) makeRoom() bool {
 		return true
 	}
 	for addr, old := range t.byAddr {
-		if !old.given && old != t.fallback && old.conn.GetState() != connectivity.Ready {
+		if !old.given && old != t.fallback && !old.isConnected() {
 			old.close()
 			delete(t.byAddr, addr)
 			return true
@@ -240,6 +253,7 @@ func (t *targets) markFailed(bad *target, silent bool) (exhausted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	bad.failedAt = time.Now()
+	t.troubleAt.mark()
 	if silent {
 		bad.avoidUntil = time.Now().Add(avoidSilentLeader)
 	}

@@ -44,6 +44,8 @@ type clusterNode struct {
 	delay time.Duration
 	// instead, if set, responds to every call.
 	instead answerFunc
+	// recordID is in the response to GetProcess.
+	recordID string
 	// requestIDs has those of the writes that have arrived.
 	requestIDs []uint64
 }
@@ -155,6 +157,8 @@ func (c *fakeCluster) respond(ctx context.Context, n *clusterNode, request proto
 		response = wire.ClaimProcessLeaseResponse(registry.ProcessLeaseClaimOutcome{Acquired: &registry.ProcessLease{ProcessID: "p", LeaseToken: "t", FencingToken: 1}})
 	case *pb.RenewProcessLeaseRequest:
 		response = &pb.RenewProcessLeaseResponse{Lease: request.GetLease()}
+	case *pb.GetProcessRequest:
+		response = &pb.GetProcessResponse{Record: wire.ProcessRecordToPB(registry.ProcessRecord{ProcessRegistration: registry.ProcessRegistration{ID: n.recordID}})}
 	case *pb.AckWakeRequest:
 		n.requestIDs = append(n.requestIDs, request.GetSession().GetSequence())
 		response = responseTo(request)

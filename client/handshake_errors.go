@@ -19,10 +19,11 @@ type explained struct {
 	credentials.TransportCredentials
 	addr   string
 	secure bool
+	readAt *instant
 }
 
 func (e explained) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	secured, info, err := e.TransportCredentials.ClientHandshake(ctx, authority, conn)
+	secured, info, err := e.TransportCredentials.ClientHandshake(ctx, authority, timedConn{conn, e.readAt})
 	if err != nil {
 		return nil, nil, explainTLS(e.addr, err)
 	}

@@ -40,15 +40,17 @@ func isRejection(err error) bool {
 	return answered || !slices.Contains([]codes.Code{codes.OK, codes.Canceled, codes.Unavailable}, status.Code(err))
 }
 
-// probeInBackground probes a node, unless that is already in flight.
-func (c *Client) probeInBackground(to *target, onRejection func()) {
+// probeInBackground probes a node, unless that is already in flight. It calls inVain if the node
+// responds without the members.
+func (c *Client) probeInBackground(to *target, inVain func()) {
 	if c.options.anonymous() || to.probing.Swap(true) {
 		return
 	}
 	go func() {
 		defer to.probing.Store(false)
-		if _, err := c.probe(c.ctx, to, c.options.attemptTimeout); isRejection(err) {
-			onRejection()
+		answer, err := c.probe(c.ctx, to, c.options.attemptTimeout)
+		if isRejection(err) || err == nil && answer.MembersHash == 0 {
+			inVain()
 		}
 	}()
 }
@@ -57,7 +59,8 @@ func (c *Client) probeInBackground(to *target, onRejection func()) {
 // send the hash 0.
 func (c *Client) checkMembers(from *target, hash uint32) {
 	if hash != 0 && hash != c.targets.membersHash.Load() {
-		// A gateway that forbids the probe must not get one after every call.
+		// A gateway that forbids the probe must not get one after every call, nor an older follower
+		// that relays the leader's hash.
 		c.probeInBackground(from, func() { c.targets.membersHash.Store(hash) })
 	}
 }

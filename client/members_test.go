@@ -20,6 +20,11 @@ func awaitMembers(t *testing.T, cluster *fakeCluster, c *Client) {
 	t.Helper()
 	var want uint32
 	cluster.with(func() { want = cluster.hash() })
+	awaitMembersHash(t, c, want)
+}
+
+func awaitMembersHash(t *testing.T, c *Client, want uint32) {
+	t.Helper()
 	for began := time.Now(); c.targets.membersHash.Load() != want; time.Sleep(10 * time.Millisecond) {
 		if time.Since(began) > patience {
 			t.Fatal("the client has not learned the members")
@@ -84,14 +89,31 @@ func TestMembers_LearnedAddresses(t *testing.T) {
 		mustBe(t, readCall(t.Context(), c), registry.CodeNoLeader)
 		mustHave(t, []*fakeNode{reused[0].fakeNode, reused[1].fakeNode}, 0, 0)
 	})
-	inSimulatedTime(t, "DoNotServeCallsAboutTheOneGivenNode", func(t *testing.T, cluster *fakeCluster) {
-		given := cluster.members[0]
-		c := cluster.dial([]string{given.addr}, WithRetryTimeout(time.Second))
-		cluster.remove(given)
-		cluster.elect(cluster.members[0])
+	inSimulatedTime(t, "ServeTheOneGivenNodesReadsOnlyOnceItIsGone", func(t *testing.T, cluster *fakeCluster) {
+		given, stale := cluster.members[0], registry.WithReadLevel(t.Context(), registry.Stale)
+		c := cluster.dial([]string{given.addr}, WithoutSessions(), WithRetryTimeout(3*time.Second))
+		cluster.with(func() { given.instead = refuse(registry.AnswerInfo{}, failure(registry.CodeNoLeader)) })
+		cluster.elect(cluster.members[1])
 		mustCall(t, c, readCall)
+		mustBe(t, readCall(stale, c), registry.CodeNoLeader)
+
+		cluster.remove(given)
+		mustSucceed(t, readCall(stale, c))
 		mustBe(t, c.TakeSnapshot(t.Context()), registry.CodeNoLeader)
-		mustBe(t, readCall(registry.WithReadLevel(t.Context(), registry.Stale), c), registry.CodeNoLeader)
+	})
+	inSimulatedTime(t, "ThatAreDownDoNotHideAnotherCluster", func(t *testing.T, cluster *fakeCluster) {
+		given := cluster.members[0]
+		c := cluster.dial([]string{given.addr}, WithoutSessions(), WithLogger(nil))
+		cluster.with(func() { given.instead = refuse(registry.AnswerInfo{}, failure(registry.CodeNoLeader)) })
+		cluster.elect(cluster.members[1])
+		mustCall(t, c, readCall)
+		cluster.members[1].server.Stop()
+		cluster.members[2].server.Stop()
+		for c.targets.hasFallback() {
+			time.Sleep(time.Millisecond)
+		}
+		cluster.with(func() { given.instead = refuse(registry.AnswerInfo{}, failure(registry.CodeOtherCluster)) })
+		mustBe(t, readCall(t.Context(), c), registry.CodeOtherCluster)
 	})
 	inSimulatedTime(t, "OfFormerMembersAreClosed", func(t *testing.T, cluster *fakeCluster) {
 		c := cluster.dial(cluster.addrs()[:1])
@@ -106,24 +128,24 @@ func TestMembers_LearnedAddresses(t *testing.T) {
 	})
 }
 
-func TestMembers_ForbiddenProbeIsNotRepeated(t *testing.T) {
-	sockettest.Simulate(t, func(t *testing.T) {
-		gateway := newFakeNode(t, func(_ context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
-			if _, isProbe := request.(*pb.DurabilityTierRequest); isProbe {
-				return nil, registry.AnswerInfo{}, status.Error(codes.PermissionDenied, "not on the list")
-			}
-			return responseTo(request), registry.AnswerInfo{LeaderID: "n1", MembersHash: 7}, nil
-		})
-		c := mustDial(t, []string{gateway.addr})
-		mustCall(t, c, writeCall)
-		for c.targets.membersHash.Load() == 0 {
-			time.Sleep(time.Millisecond)
-		}
-		for range 10 {
+func TestMembers_UselessProbeIsNotRepeated(t *testing.T) {
+	for name, probeErr := range map[string]error{"Gateway": status.Error(codes.PermissionDenied, "not on the list"), "ReleasedFollower": nil} {
+		sockettest.RunSimulated(t, name, func(t *testing.T) {
+			node := newFakeNode(t, func(_ context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
+				if _, isProbe := request.(*pb.DurabilityTierRequest); isProbe {
+					return responseTo(request), registry.AnswerInfo{}, probeErr
+				}
+				return responseTo(request), registry.AnswerInfo{LeaderID: "n1", MembersHash: 7}, nil
+			})
+			c := mustDial(t, []string{node.addr})
 			mustCall(t, c, writeCall)
-		}
-		if n := gateway.probes(); n != 1 {
-			t.Errorf("%d probes, want 1", n)
-		}
-	})
+			awaitMembersHash(t, c, 7)
+			for range 10 {
+				mustCall(t, c, writeCall)
+			}
+			if n := node.probes(); n != 1 {
+				t.Errorf("%d probes, want 1", n)
+			}
+		})
+	}
 }

@@ -51,7 +51,7 @@ func (t *targets) avoidOtherCluster(other *target) bool {
 func (t *targets) hasFallback() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.fallback != nil
+	return t.fallback.isConnected()
 }
 
 // survey probes endpoints, and reports whether one reaches another cluster and none the client's own.

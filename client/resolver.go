@@ -14,8 +14,16 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
-// lookupInterval is how often a name is looked up while its connection is not established.
-const lookupInterval = 500 * time.Millisecond
+const (
+	// lookupInterval is how often a name is looked up while its connection is not established.
+	lookupInterval = 500 * time.Millisecond
+	// calmInterval takes its place for a connection that keeps failing while the client does not need
+	// it, such as one to a leader whose name resolves only inside the cluster.
+	calmInterval = 30 * time.Second
+)
+
+// builtinDNS is gRPC's resolver. An application that registers its own keeps that.
+var builtinDNS = resolver.Get("dns")
 
 // isName reports whether the host of an address has to be looked up.
 func isName(addr string) bool {
@@ -28,8 +36,9 @@ func isName(addr string) bool {
 // keeps dialing the old IP address of a node that has moved. Under the same scheme, a proxy still
 // gets the name, and a user's dialer the IP address.
 type freshDNS struct {
-	lookUp func(ctx context.Context, host string) ([]string, error)
-	conn   *grpc.ClientConn
+	lookUp    func(ctx context.Context, host string) ([]string, error)
+	conn      *grpc.ClientConn
+	troubleAt *instant
 }
 
 func (*freshDNS) Scheme() string { return "dns" }
@@ -58,15 +67,19 @@ func (d *freshDNS) resolve(ctx context.Context, host, port string, to resolver.C
 			known = sorted
 			_ = to.UpdateState(stateOf(found, port)) // only an empty list is rejected
 		}
-		retry.Sleep(ctx, lookupInterval)
-		d.awaitDial(ctx)
+		d.awaitNextLookup(ctx)
 	}
 }
 
-func (d *freshDNS) awaitDial(ctx context.Context) {
-	state := d.conn.GetState()
-	for (state == connectivity.Ready || state == connectivity.Idle) && d.conn.WaitForStateChange(ctx, state) {
-		state = d.conn.GetState()
+func (d *freshDNS) awaitNextLookup(ctx context.Context) {
+	for began := time.Now(); retry.Sleep(ctx, lookupInterval); {
+		state := d.conn.GetState()
+		for (state == connectivity.Ready || state == connectivity.Idle) && d.conn.WaitForStateChange(ctx, state) {
+			state = d.conn.GetState()
+		}
+		if state == connectivity.Connecting || d.troubleAt.isWithin(calmInterval/3) || time.Since(began) >= calmInterval {
+			return
+		}
 	}
 }
 

@@ -93,6 +93,17 @@ func TestResolver(t *testing.T) {
 		dns.set(map[string]string{"192.0.2.2": frozen.Addr().String(), "192.0.2.4": node.addr}, "192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4")
 		mustEndWithin(t, time.Second, func() error { return readCall(t.Context(), dns.client()) })
 	})
+	sockettest.RunSimulated(t, "UnneededNameIsLookedUpRarely", func(t *testing.T) {
+		dns, node := &fakeDNS{t: t}, newFakeNode(t, ok(named("internal.test:7400", 1)))
+		c := mustDial(t, []string{node.addr}, func(o *options) { o.lookUp = dns.lookUp })
+		for range 4 {
+			mustCall(t, c, readCall)
+			time.Sleep(lookupInterval)
+		}
+		if n := dns.lookups.Load(); n > 1 {
+			t.Errorf("%d lookups, want one", n)
+		}
+	})
 	sockettest.RunSimulated(t, "EstablishedConnectionNeedsNoLookups", func(t *testing.T) {
 		dns, node := &fakeDNS{t: t}, newFakeNode(t, ok(registry.AnswerInfo{}))
 		dns.set(map[string]string{"192.0.2.1": node.addr}, "192.0.2.1")

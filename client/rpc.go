@@ -112,13 +112,15 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 	defer state.done()
 
 	began := time.Now()
+	// An attempt is worth abandoning only if another follows. A call is abandoned at most once, because
+	// a large request on a slow link delays the probe behind it every time.
+	mayAbandon := !call.Long && !call.Local && c.options.retryTimeout > 0
 	for tries := 1; ; tries++ {
 		if err := state.stampRequest(ctx); err != nil {
 			return err
 		}
-		// An attempt is worth abandoning only if another follows.
 		var abandonBy time.Time
-		if state.isRepeatable() && !call.Long && !call.Local && c.options.retryTimeout > 0 {
+		if mayAbandon && state.isRepeatable() {
 			abandonBy = began.Add(c.options.retryTimeout + waitOf(request))
 		}
 		target := c.targets.pick(via)
@@ -133,10 +135,11 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		}
 		if outcome == abandoned && state.mayRetry(failed) {
 			c.options.logger.Debug("leaving silent node", "request", request.ProtoReflect().Descriptor().Name(), "addr", target.addr)
+			mayAbandon = false
 			continue
 		}
 		wait := retry.DelayOfCall(ctx, failed, tries)
-		if failed.Code == registry.CodeOtherCluster && c.otherCluster(ctx, target, failed) && via != toGivenNode {
+		if failed.Code == registry.CodeOtherCluster && c.otherCluster(ctx, target, failed) && via <= toAnyNode {
 			continue
 		}
 		limit := c.options.retryTimeout
@@ -158,8 +161,10 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 func (c *Client) routeOf(call *wire.Call, level registry.ReadLevel) route {
 	isOwnView := call.Local || !call.Write && level == registry.Stale
 	switch {
-	case isOwnView && len(c.targets.given) == 1:
+	case call.Local && call.Long && len(c.targets.given) == 1:
 		return toGivenNode
+	case isOwnView && len(c.targets.given) == 1:
+		return toGivenNodeFirst
 	case isOwnView || call.AnyNode:
 		return toAnyNode
 	}

@@ -3,11 +3,12 @@ package client
 import (
 	"cmp"
 	"context"
+	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
@@ -28,6 +29,29 @@ const (
 	probeBackoff = 40 * time.Millisecond
 )
 
+// instant is a time that needs no lock.
+type instant struct{ atomic.Pointer[time.Time] }
+
+func (i *instant) mark() { i.Store(new(time.Now())) }
+
+func (i *instant) isWithin(age time.Duration) bool {
+	at := i.Load()
+	return at != nil && time.Since(*at) < age
+}
+
+// timedConn records when bytes arrive. On a slow link they may belong to one large response, behind
+// which a probe has to wait.
+type timedConn struct {
+	net.Conn
+	readAt *instant
+}
+
+func (c timedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.readAt.mark()
+	return n, err
+}
+
 // isCutOff reports whether a node has had no leader for so long that the others may have one.
 func isCutOff(answer registry.AnswerInfo) bool {
 	return answer.LeaderID == "" && answer.LastContactMs >= 1000
@@ -42,7 +66,7 @@ func (c *Client) monitor(ctx context.Context, to *target, longPoll bool, abandon
 	limit, first := callSilence, callSilence
 	if longPoll {
 		limit = pollSilence
-		if to.conn.GetState() == connectivity.Ready {
+		if to.isConnected() {
 			first = pollSilence
 		}
 	}
@@ -88,6 +112,7 @@ func (c *Client) check(silent *target) {
 	defer cancel()
 	defer time.AfterFunc(max(c.options.attemptTimeout, DefaultAttemptTimeout), cancel).Stop()
 	others := time.AfterFunc(callSilence, func() {
+		c.targets.troubleAt.mark()
 		for _, other := range c.targets.known() {
 			if other.addr != silent.addr {
 				go c.askAbout(ctx, silent, other.addr, DefaultAttemptTimeout)
@@ -140,7 +165,8 @@ func (c *Client) probeUntil(ctx context.Context, to *target, timeout time.Durati
 func (t *targets) leaveIfDeposed(silent, witness *target, answer registry.AnswerInfo) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closed || silent.gone.Err() != nil || time.Since(silent.heardAt) < callSilence || !silent.isDeposedBy(answer) {
+	isAlive := time.Since(silent.heardAt) < callSilence || silent.readAt.isWithin(callSilence) && !silent.cutOff
+	if t.closed || silent.gone.Err() != nil || isAlive || !silent.isDeposedBy(answer) {
 		return false
 	}
 	previous := t.learn(witness.addr)
@@ -151,7 +177,7 @@ func (t *targets) leaveIfDeposed(silent, witness *target, answer registry.Answer
 	t.prefer(witness)
 	// The other idle connections may be as dead, and each would cost the next call a second.
 	for _, old := range t.all() {
-		if old == silent || old.conn.GetState() == connectivity.Ready && time.Since(old.heardAt) >= callSilence {
+		if old == silent || old.isConnected() && time.Since(old.heardAt) >= callSilence {
 			t.redial(old)
 		}
 	}

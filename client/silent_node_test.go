@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -121,6 +122,55 @@ func TestSilentNode_IsWaitedFor(t *testing.T) {
 			// A read makes the client notice the silent node.
 			time.AfterFunc(200*time.Millisecond, func() { _ = readCall(t.Context(), c) })
 			mustWait(t, cluster, c)
+		})
+	}
+}
+
+// slowLink carries 200 kB a second in the direction of a test's large message.
+type slowLink struct {
+	net.Conn
+	upload bool
+}
+
+func (l slowLink) Read(p []byte) (int, error) {
+	n, err := l.Conn.Read(p[:min(len(p), 4096)])
+	if !l.upload {
+		time.Sleep(time.Duration(n) * 5 * time.Microsecond)
+	}
+	return n, err
+}
+
+func (l slowLink) Write(p []byte) (int, error) {
+	if l.upload {
+		time.Sleep(time.Duration(len(p)) * 5 * time.Microsecond)
+	}
+	return l.Conn.Write(p)
+}
+
+// On a slow link, a probe waits behind the bytes of a large message.
+func TestSilentNode_SlowLinkToAFollower(t *testing.T) {
+	large := strings.Repeat("x", 600_000)
+	for name, upload := range map[string]bool{"Upload": true, "Download": false} {
+		inSimulatedTime(t, name, func(t *testing.T, cluster *fakeCluster) {
+			follower := cluster.members[1]
+			dial := func(ctx context.Context, addr string) (net.Conn, error) {
+				if addr != follower.addr {
+					return nil, net.ErrClosed
+				}
+				conn, err := sockettest.Dialer(t)(ctx, addr)
+				return slowLink{conn, upload}, err
+			}
+			c := cluster.dial([]string{follower.addr}, WithDialOptions(grpc.WithContextDialer(dial)))
+			id, limit := "p", 3200*time.Millisecond
+			if upload {
+				id, limit = large, 4500*time.Millisecond // it starts over once
+			} else {
+				cluster.with(func() { follower.recordID = large })
+			}
+			mustEndWithin(t, limit, func() error {
+				_, err := c.GetProcess(t.Context(), id)
+				return err
+			})
 		})
 	}
 }

@@ -40,8 +40,11 @@ func (t tracing) options() []otelgrpc.Option {
 	}
 }
 
-// isTraced excludes health checks and routine node-to-node RPCs.
+// isTraced excludes health checks, the probes of clients and routine node-to-node RPCs.
 func isTraced(info *stats.RPCTagInfo) bool {
+	if info.FullMethodName == pb.Registry_DurabilityTier_FullMethodName {
+		return false
+	}
 	return strings.HasPrefix(info.FullMethodName, "/holdfast.") && !strings.HasPrefix(info.FullMethodName, "/"+pb.Node_ServiceDesc.ServiceName+"/")
 }
 
