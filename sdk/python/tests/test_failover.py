@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from support import Nodes, eventually, running, text_of
 
-from holdfast_sdk import Holdfast
+from holdfast_sdk import ClusterError, Holdfast
 from holdfast_sdk._runtime import io
 from holdfast_sdk._transport import failover, large, sharing, transport
 from holdfast_sdk._transport.credentials import Credentials
@@ -260,6 +260,41 @@ def test_a_download_is_abandoned_only_when_it_stalls(serve, b, monkeypatch):
             connection.settimeout(HANG_SECONDS)
             assert connection.recv(1) == b""
         download.cancel()
+
+
+def test_a_slow_resolver_gets_one_lookup_of_a_name_at_a_time(serve, a, name, monkeypatch):
+    lookup, looking, release = socket.getaddrinfo, [], threading.Event()
+
+    def slow(host, *args, **options):
+        if host == "nodes.test":
+            looking.append(host)
+            release.wait(HANG_SECONDS)
+        return lookup(host, *args, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", slow)
+    leaderless = Node("c")
+    leaderless.leader = ""
+    a.freeze()
+    call = start(connect(serve(lambda: a), name[0], serve(lambda: leaderless)))
+    eventually(lambda: leaderless.count(PROBE) >= 4)
+    assert len(looking) == 1
+    release.set()
+    a.holding = set()
+    responder(call)
+
+
+def test_a_repeated_long_poll_gets_its_whole_wait(monkeypatch):
+    now, limits = [0], []
+    monkeypatch.setattr(transport.io, "now", lambda: now[0])
+
+    async def send(limit):
+        limits.append(limit)
+        if len(limits) == 1:
+            now[0] += 8
+            raise ClusterError("Unavailable", "the leader is elsewhere", False)
+
+    io.start(connect("127.0.0.1:1").retry(send, timeout=5, wait=10)).result(HANG_SECONDS)
+    assert limits == [15, 15]
 
 
 def test_a_forked_child_monitors_its_own_requests(serve, a, b):

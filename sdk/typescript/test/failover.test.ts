@@ -143,9 +143,11 @@ test("calls, waits, streams and workers leave a frozen leader", limit, async (t)
 void suite("a name", { concurrency: true, skip: process.platform !== "linux" }, () => {
   /** A lookup of a name without addresses hangs, like a dial of an address that drops packets. */
   const records = new Map<string, string[]>();
+  const lookedUp: string[] = [];
   const lookup = dns.lookup as LookupFunction;
   before(() => {
     const fake: LookupFunction = (name, options, callback) => {
+      lookedUp.push(name);
       const found = records.get(name)?.map((address) => ({ address, family: 4 }));
       if (!found) lookup(name, options, callback);
       else if (found.length > 0) setImmediate(callback, null, found);
@@ -189,6 +191,22 @@ void suite("a name", { concurrency: true, skip: process.platform !== "linux" }, 
     await sleep(100);
     records.set("late.test", ["127.0.0.3"]);
     await submitted;
+  });
+
+  test("with a slow resolver is looked up once for all probes", limit, async (t) => {
+    records.set("slow.test", []);
+    let probes = 0;
+    const silent = await proxy(t, node(), () => never);
+    const leaderless = await proxy(t, node(), (call) => {
+      probes++;
+      return forwardAs("c", { leader_id: "" }, call);
+    });
+    const stop = new AbortController();
+    const got = clientOf([silent, "http://slow.test:1", leaderless]).get("any", { signal: stop.signal });
+    await eventually(() => probes >= 4);
+    stop.abort();
+    await assert.rejects(got);
+    assert.equal(lookedUp.filter((name) => name === "slow.test").length, 1);
   });
 });
 

@@ -14,6 +14,7 @@ const longPollSilenceMs = 3000;
 const probeIntervalMs = 250;
 const probeTimeoutMs = 2000;
 const leaderlessMs = 1000;
+const maxAsking = 2;
 
 /** The index of an address, and the connections to use. `peer` is the IP address that a probe has reached. */
 export interface Route {
@@ -39,6 +40,8 @@ interface Check {
   peer: string | undefined;
   startedAt: number;
   probing: boolean;
+  /** The addresses that have been asked who leads, and have not responded yet. */
+  asking: number[];
   ended: AbortController;
 }
 
@@ -140,7 +143,7 @@ export class Failover {
   }
 
   #begin(node: number, peer: string | undefined): Check {
-    const check = { node, peer, startedAt: this.#now, probing: false, ended: sharedController() };
+    const check = { node, peer, startedAt: this.#now, probing: false, asking: [], ended: sharedController() };
     this.#checks.set(node, check);
     return check;
   }
@@ -165,8 +168,12 @@ export class Failover {
   }
 
   async #askWhoLeads(check: Check, other: number): Promise<void> {
+    // Each probe may look a name up, and fetch cannot share that.
+    if (other !== check.node && check.asking.filter((node) => node === other).length >= maxAsking) return;
     const route = this.#takeRoute(other, other !== check.node, ++this.#rotation);
+    check.asking.push(other);
     const { answer, nodeId } = (await this.#probe(check, route, {})) ?? {};
+    check.asking.splice(check.asking.indexOf(other), 1);
     if (!answer || !hasLeader(answer)) return;
     this.#noteLeader(answer);
     const silent = (this.#respondedAt.get(check.node) ?? -Infinity) < check.startedAt;

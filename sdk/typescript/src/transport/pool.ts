@@ -122,11 +122,24 @@ function lookupFor(address: string | undefined, rotation: number): LookupFunctio
       process.nextTick(respond, [address]);
       return;
     }
-    dns.lookup(name, { ...options, all: true }, (error, found) => {
-      if (error) callback(error, []);
-      else respond(rotated(found, rotation));
-    });
+    sharedLookup(name, options).then(
+      (found) => respond(rotated(found, rotation)),
+      (error: unknown) => callback(error as Error, []),
+    );
   };
+}
+
+const lookups = new Map<string, Promise<dns.LookupAddress[]>>();
+
+/** A lookup cannot be canceled, and Node runs two at a time, so those of probes would crowd out all others. */
+function sharedLookup(name: string, options: dns.LookupOptions): Promise<dns.LookupAddress[]> {
+  let lookup = lookups.get(name);
+  if (lookup) return lookup;
+  lookup = new Promise<dns.LookupAddress[]>((resolve, reject) => {
+    dns.lookup(name, { ...options, all: true }, (error, found) => (error ? reject(error) : resolve(found)));
+  }).finally(() => lookups.delete(name));
+  lookups.set(name, lookup);
+  return lookup;
 }
 
 function rotated(found: dns.LookupAddress[], rotation: number): string[] {

@@ -163,12 +163,15 @@ class Failover:
                     if (node, ip) != peer or len(self._nodes) == 1:
                         start(self._ask(Peer(node, ip), peer, began))
 
+        # One for each name at a time, or a slow resolver would fill the loop's thread pool.
+        lookups: dict[str, asyncio.Task[None]] = {}
         try:
             probe = start(self._probe_silent(peer))
             await asyncio.wait([probe], timeout=_SILENCE_SECONDS)
             while self._waiting_for(peer, began):
                 for node in self._nodes:
-                    start(ask_node(node))
+                    if node not in lookups or lookups[node].done():
+                        lookups[node] = start(ask_node(node))
                 await asyncio.sleep(min(1, max(_ROUND_SECONDS, (io.now() - began) / 8)))
                 if probe.done():
                     probe = start(self._probe_silent(peer))

@@ -130,12 +130,15 @@ class Transport:
         """Like `call`, for a function that takes the time limit of one request."""
         deadline = io.now() + wait + timeout
         definite, delays, strangers = True, backoffs(), 0
+        is_first_poll = wait > 0
         while True:
             limit = min(wait + REQUEST_SECONDS, max(MIN_REQUEST_SECONDS, deadline - io.now()))
             try:
                 return await send(limit)
             except ClusterError as error:
                 definite &= error.definite
+                if is_first_poll:  # its repeat waits anew
+                    deadline, is_first_poll = io.now() + wait + timeout, False
                 if (codes := error_codes.get()) is not None:
                     codes.add(error.code)
                 # One node may be misconfigured, but waiting does not help if all of them are.
