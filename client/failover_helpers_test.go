@@ -30,9 +30,11 @@ type fakeCluster struct {
 
 	mu      sync.Mutex
 	members []*clusterNode
-	leader  *clusterNode
-	term    uint64
-	started int
+	// idleTerms is for how many terms after the first a long poll finds no job.
+	idleTerms uint64
+	leader    *clusterNode
+	term      uint64
+	started   int
 }
 
 type clusterNode struct {
@@ -150,7 +152,7 @@ func (c *fakeCluster) respond(ctx context.Context, n *clusterNode, request proto
 		response = &pb.CloseSessionResponse{}
 	case *pb.ClaimNextRequest:
 		response = &pb.ClaimNextResponse{}
-		if c.term == 1 { // the first leader has no jobs
+		if c.term <= c.idleTerms+1 {
 			delay = waitOf(request)
 		}
 	case *pb.ClaimProcessLeaseRequest:

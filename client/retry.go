@@ -27,6 +27,8 @@ type retryState struct {
 	stamped bool
 	// unknown is set if an earlier attempt got no response and may have taken effect.
 	unknown bool
+	// abandoned is set once an attempt has left a silent node.
+	abandoned bool
 }
 
 func (c *Client) newRetryState(call *wire.Call, request proto.Message) *retryState {

@@ -112,17 +112,11 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 	defer state.done()
 
 	began := time.Now()
-	// An attempt is worth abandoning only if another follows. A call is abandoned at most once, because
-	// a large request on a slow link delays the probe behind it every time.
-	mayAbandon := !call.Long && !call.Local && c.options.retryTimeout > 0
 	for tries := 1; ; tries++ {
 		if err := state.stampRequest(ctx); err != nil {
 			return err
 		}
-		var abandonBy time.Time
-		if mayAbandon && state.isRepeatable() {
-			abandonBy = began.Add(c.options.retryTimeout + waitOf(request))
-		}
+		abandonBy := c.abandonBy(state, began)
 		target := c.targets.pick(via)
 		var outcome attemptOutcome
 		failed := c.options.token.acrossRotation(func() (failed *registry.Error) {
@@ -135,7 +129,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		}
 		if outcome == abandoned && state.mayRetry(failed) {
 			c.options.logger.Debug("leaving silent node", "request", request.ProtoReflect().Descriptor().Name(), "addr", target.addr)
-			mayAbandon = false
+			state.abandoned = true
 			continue
 		}
 		wait := retry.DelayOfCall(ctx, failed, tries)
@@ -156,6 +150,21 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), false), invoke)
 		}
 	}
+}
+
+// abandonBy returns until when the next attempt of a call may leave a node that is gone, or the zero
+// time. That is worthwhile only if another attempt follows.
+func (c *Client) abandonBy(state *retryState, began time.Time) time.Time {
+	wait := waitOf(state.request)
+	switch {
+	case !state.isRepeatable() || state.call.Long || state.call.Local || c.options.retryTimeout <= 0:
+		return time.Time{}
+	case wait > 0: // each attempt of a long poll waits anew
+		return time.Now().Add(wait + c.options.attemptTimeout)
+	case state.abandoned: // on a slow link, a large request delays the probe behind it every time
+		return time.Time{}
+	}
+	return began.Add(c.options.retryTimeout)
 }
 
 func (c *Client) routeOf(call *wire.Call, level registry.ReadLevel) route {

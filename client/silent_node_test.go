@@ -44,6 +44,13 @@ func TestSilentNode_IsLeft(t *testing.T) {
 		time.AfterFunc(3100*time.Millisecond, func() { cluster.depose(cluster.members[1]) })
 		mustEndWithin(t, 7*time.Second, func() error { return pollCall(t.Context(), c) })
 	})
+	inSimulatedTime(t, "LongPollTwice", func(t *testing.T, cluster *fakeCluster) {
+		cluster.idleTerms = 1
+		c := cluster.dial(cluster.addrs())
+		cluster.depose(cluster.members[1])
+		time.AfterFunc(5*time.Second, func() { cluster.depose(cluster.members[2]) })
+		mustEndWithin(t, 10*time.Second, func() error { return pollCall(t.Context(), c) })
+	})
 	inSimulatedTime(t, "WatchOnTheLeader", func(t *testing.T, cluster *fakeCluster) {
 		watch := cluster.dial(cluster.addrs()).WatchChanges(registry.ChangeCursor{})
 		mustEndWithin(t, time.Second, func() error { return awaitTerm(t, watch, 1) })
