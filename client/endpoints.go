@@ -69,7 +69,7 @@ func (n *target) close() {
 // unreachable from this client.
 type targets struct {
 	connect func(*target) (*grpc.ClientConn, error)
-	// troubleAt is when a call last failed over, or a node was last silent.
+	// troubleAt is when a call last failed, or a node was last silent.
 	troubleAt instant
 	// membersHash is the hash that came with members.
 	membersHash atomic.Uint32

@@ -144,6 +144,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		if !state.mayRetry(failed) || replaced || time.Since(began)+wait > limit || retry.Vetoed(ctx, failed) {
 			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), outcome == responded), invoke)
 		}
+		c.targets.troubleAt.mark()
 		c.options.logger.Debug("retrying call", "request", request.ProtoReflect().Descriptor().Name(),
 			"addr", target.addr, "tries", tries, "wait", wait, "code", failed.Code, "error", failed)
 		if !c.sleep(ctx, wait) {

@@ -66,14 +66,15 @@ func (c *Client) monitor(ctx context.Context, to *target, longPoll bool, abandon
 	limit, first := callSilence, callSilence
 	if longPoll {
 		limit = pollSilence
-		if to.isConnected() {
+		// After a failure, the poll may have gone straight to the node that is gone.
+		if to.isConnected() && !c.targets.troubleAt.isWithin(pollSilence) {
 			first = pollSilence
 		}
 	}
 	forget := context.AfterFunc(to.gone, abandon)
 	timer := time.AfterFunc(first, func() {
-		for ctx.Err() == nil {
-			left := limit - c.targets.silence(to)
+		for patience := first; ctx.Err() == nil; patience = limit {
+			left := patience - c.targets.silence(to)
 			if left <= 0 {
 				c.check(to)
 				left = callSilence

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
@@ -47,9 +48,25 @@ func TestSilentNode_IsLeft(t *testing.T) {
 	inSimulatedTime(t, "LongPollTwice", func(t *testing.T, cluster *fakeCluster) {
 		cluster.idleTerms = 1
 		c := cluster.dial(cluster.addrs())
-		cluster.depose(cluster.members[1])
-		time.AfterFunc(5*time.Second, func() { cluster.depose(cluster.members[2]) })
+		second, third := cluster.members[1], cluster.members[2]
+		cluster.with(func() { third.ignoresProbes = true }) // so that the poll moves to the second
+		cluster.depose(second)
+		time.AfterFunc(5*time.Second, func() {
+			cluster.with(func() { third.ignoresProbes = false })
+			cluster.depose(third)
+		})
 		mustEndWithin(t, 10*time.Second, func() error { return pollCall(t.Context(), c) })
+	})
+	inSimulatedTime(t, "LongPollThatIsRepeatedOnTheFrozenLeader", func(t *testing.T, cluster *fakeCluster) {
+		c := cluster.dial(cluster.addrs())
+		cluster.with(func() {
+			cluster.leader.instead = func(context.Context, proto.Message) (proto.Message, registry.AnswerInfo, error) {
+				cluster.with(func() { cluster.leader.instead, cluster.leader.frozen = nil, true })
+				cluster.elect(cluster.members[1])
+				return nil, registry.AnswerInfo{}, failure(registry.CodeOutcomeUnknown)
+			}
+		})
+		mustEndWithin(t, 1500*time.Millisecond, func() error { return pollCall(t.Context(), c) })
 	})
 	inSimulatedTime(t, "WatchOnTheLeader", func(t *testing.T, cluster *fakeCluster) {
 		watch := cluster.dial(cluster.addrs()).WatchChanges(registry.ChangeCursor{})

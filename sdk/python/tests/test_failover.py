@@ -289,12 +289,12 @@ def test_a_repeated_long_poll_gets_its_whole_wait(monkeypatch):
 
     async def send(limit):
         limits.append(limit)
-        if len(limits) == 1:
+        if len(limits) < 3:
             now[0] += 8
             raise ClusterError("Unavailable", "the leader is elsewhere", False)
 
     io.start(connect("127.0.0.1:1").retry(send, timeout=5, wait=10)).result(HANG_SECONDS)
-    assert limits == [15, 15]
+    assert limits == [15, 15, 15]
 
 
 def test_a_forked_child_monitors_its_own_requests(serve, a, b):

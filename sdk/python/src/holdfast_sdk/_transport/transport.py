@@ -132,7 +132,8 @@ class Transport:
         definite, delays, strangers = True, backoffs(), 0
         is_first_poll = wait > 0
         while True:
-            limit = min(wait + REQUEST_SECONDS, max(MIN_REQUEST_SECONDS, deadline - io.now()))
+            left = min(timeout, deadline - io.now())
+            limit = wait + min(REQUEST_SECONDS, max(MIN_REQUEST_SECONDS, left))
             try:
                 return await send(limit)
             except ClusterError as error:
