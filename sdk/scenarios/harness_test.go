@@ -21,6 +21,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -30,8 +31,13 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	resolveTestNames()
 	var err error
 	switch {
+	case os.Getenv("SCENARIO_CLI") != "":
+		cli.Main()
+	case os.Getenv("SCENARIO_CALL") != "":
+		err = runCaller(os.Getenv("SCENARIO_CALL"), os.Args[1])
 	case os.Getenv("SCENARIO_KIND") != "":
 		err = serve()
 	case os.Getenv("SCENARIO_EMBEDDED") != "":
@@ -116,7 +122,7 @@ func startWorld(t *testing.T, options localcluster.Options) *world {
 	t.Cleanup(func() { _ = w.cluster.Close() })
 	check(t, w.cluster.Start())
 	check(t, w.cluster.AwaitReady(t.Context()))
-	w.client, err = client.Dial(w.cluster.Addrs())
+	w.client, err = client.Dial(w.cluster.Addrs(), w.cluster.Credentials())
 	check(t, err)
 	t.Cleanup(func() { _ = w.client.Close() })
 	effects := httptest.NewServer(w)

@@ -7,6 +7,7 @@ import time
 from typing import Any
 
 import aiohttp
+import scenario_hosts
 
 from holdfast_sdk import (
     Backoff,
@@ -164,6 +165,7 @@ def error_of(fields: Op) -> Exception:
 
 
 if __name__ == "__main__":
+    scenario_hosts.install()
     if cron := os.environ.get("SCENARIO_CRON"):
         app.schedule(KIND, cron, scenario, {"ops": []})
     if "SCENARIO_SUBMIT" in os.environ:

@@ -1,0 +1,119 @@
+//go:build unix && slow
+
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// This file is the Go caller of the failover scenarios. README.md specifies its calls.
+
+func runCaller(call, argument string) error {
+	ctx := context.Background()
+	if call == "idle" {
+		return runIdleWorkers(ctx, argument)
+	}
+	c, err := client.Dial(nil)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	switch call {
+	case "submit":
+		return keepSubmitting(ctx, c, argument)
+	case "await":
+		return awaitResult(ctx, c, argument)
+	case "watch":
+		return watchChanges(ctx, c, argument)
+	case "lock":
+		return holdLock(ctx, c, argument)
+	}
+	return fmt.Errorf("unknown call %q", call)
+}
+
+func reportProgress() { fmt.Println("ok") }
+
+func keepSubmitting(ctx context.Context, c *client.Client, kind string) error {
+	for {
+		if _, err := work.Submit(ctx, c, kind, nil); err != nil {
+			return err
+		}
+		reportProgress()
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+func awaitResult(ctx context.Context, c *client.Client, id string) error {
+	if _, err := c.GetProcess(ctx, id); err != nil {
+		return err
+	}
+	reportProgress()
+	if _, err := work.Await[any](ctx, c, id); err != nil {
+		return err
+	}
+	reportProgress()
+	return nil
+}
+
+func watchChanges(ctx context.Context, c *client.Client, id string) error {
+	watch := c.WatchChanges(registry.ChangeCursor{})
+	defer watch.Close()
+	if _, err := watch.Begin(ctx); err != nil {
+		return err
+	}
+	reportProgress()
+	for {
+		change, err := watch.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if change.ProcessID == id {
+			reportProgress()
+			return nil
+		}
+	}
+}
+
+func holdLock(ctx context.Context, c *client.Client, name string) error {
+	lease, err := client.Lock(ctx, c, name, work.DefaultLeaseTTL)
+	if err != nil {
+		return err
+	}
+	reportProgress()
+	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
+		return err
+	}
+	if err := lease.Err(); err != nil {
+		return err
+	}
+	return lease.Release(ctx)
+}
+
+func runIdleWorkers(ctx context.Context, count string) error {
+	n, err := strconv.Atoi(count)
+	if err != nil {
+		return err
+	}
+	stopped := make(chan error)
+	for i := range n {
+		c, err := client.Dial(nil)
+		if err != nil {
+			return err
+		}
+		w := work.NewWorker(c, work.WithWorkerID(fmt.Sprint("idle-", i)))
+		work.Handle(w, "idle", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
+		go func() { stopped <- w.Run(ctx) }()
+		time.Sleep(10 * time.Millisecond)
+	}
+	reportProgress()
+	return <-stopped
+}
