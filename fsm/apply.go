@@ -97,9 +97,14 @@ type EntryResult struct {
 	Checkpoint *Snapshot
 }
 
-// applyEntry applies one log entry. An error is fatal for this replica. It names the index and
-// kind, and leaves the state unchanged.
+// applyEntry applies one log entry in five phases: check the entry, advance the clock, expire what is
+// due, apply the commands, and report the effects. Their order is part of the replicated behavior,
+// because a log must lead to the same state whichever release replays it.
+//
+// An error is fatal for this replica. It names the index and kind, and leaves the state unchanged.
 func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error) {
+	// 1. Check the entry. It takes effect only if Raft committed it in the term in which it was
+	// decided, and not before that term's takeover. A deposed leader's entry is thus rejected.
 	e, err := DecodeEntry(data)
 	if err != nil {
 		return EntryResult{}, fmt.Errorf("log entry %d cannot be applied: %w", index, err)
@@ -115,17 +120,26 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	if refused {
 		return EntryResult{Index: index, Refused: true, ClockMs: s.ClockMs, LeaseTimeMs: s.LeaseTimeMs, Revision: s.Revision}, nil
 	}
+	// Each entry starts with no claims to wake, and with a full allowance for its reviews.
 	s.lines.gained, s.lines.reviewed, s.lines.permits.reviewed = nil, 0, 0
-	claimsWaited := s.trees.stopping.Len() > 0
+	claimsWaited := s.trees.stopping.Len() > 0 // claims may have to wait for a pending cancellation
+
+	// 2. Advance the clock to the leader's timestamp, which is the same on every replica.
 	s.advanceClock(e.StampMs, takeover)
-	s.passTime()
-	s.passLimitTime()
-	s.endPauses()
-	s.lapseHolds()
-	s.lines.reviewSome()
-	s.review()
-	s.endSessions()
-	s.endTokens()
+
+	// 3. Expire what is due, and pass on the capacity that this frees, before any command sees the
+	// state. Each call does a bounded amount of work, and leaves the rest to later entries.
+	s.passTime()         // delays, timeouts and leases of processes
+	s.passLimitTime()    // starts that leave a rate window, and leases of pruned processes
+	s.endPauses()        // pauses that steps have put on limit keys
+	s.lapseHolds()       // capacity held for a waiting step that no worker has come to run
+	s.lines.reviewSome() // updates more sub-queues after a prefix's limit or pause has changed
+	s.review()           // offers the free capacity to starving processes and waiting steps
+	s.endSessions()      // client sessions
+	s.endTokens()        // bearer tokens
+
+	// 4. Apply the commands in order. A rejection does not stop the later commands. Capacity that a
+	// command frees is offered to its waiters before the next command can take it.
 	s.changes = make([]registry.ProcessChange, 0, len(e.Commands))
 	result := EntryResult{Index: index, Results: make([]Result, len(e.Commands))}
 	clusterID, givenUp := s.ClusterID, s.GivenUp
@@ -139,6 +153,9 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 			result.Checkpoint = &Snapshot{frozen: s.freeze()}
 		}
 	}
+
+	// 5. Report the effects, from which the node wakes long-polling claims, notifies watches and
+	// updates its statistics.
 	if claimsWaited {
 		s.resumeClaims()
 	}
@@ -156,7 +173,8 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	return result, nil
 }
 
-// review passes on the capacity that a command or the time has freed.
+// review passes on the capacity that a command or the time has freed: to the reservations of starving
+// processes (reservation.go), and to the steps that wait for permits (permit_queue.go).
 func (s *state) review() {
 	s.reviewReservations()
 	if len(s.permitEvents) == 0 && s.lines.permits.opened.Len() == 0 {
