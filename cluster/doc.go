@@ -35,6 +35,35 @@
 // node that cannot safely continue calls [Config.Fatal]. [OpenFolder] inspects the data directory
 // of a stopped node, and [OldState] starts a new cluster from such a directory or from a backup.
 //
+// # Files
+//
+// Start with [Node.Propose] in propose.go for writes, and with readBarrier in linearizable_read.go
+// for reads. Raft delivers committed entries to the state machine in raft_fsm.go.
+//
+//   - The node and its settings: node.go, config.go, env.go
+//   - Writes: propose.go, proposer.go
+//   - Reads and watches: linearizable_read.go, watch.go
+//   - Adapters for hashicorp/raft: raft_*.go, local_raft.go
+//   - Elections and leadership: election.go, leader_state.go, leader_takeover.go,
+//     leadership_transfer.go
+//   - Time: leader_clock.go, clock_skew.go, time_zones.go
+//   - Bootstrap, membership and upgrades: bootstrap*.go, node_identity.go, membership.go,
+//     format_upgrade.go
+//   - The data directory: storage.go, stable_store.go, last_applied.go, startup_check.go,
+//     disk_fail_stop.go
+//   - Snapshots and log compaction: snapshot_*.go, log_compaction.go, log_expiry.go,
+//     log_removal.go, free_space_*.go
+//   - Detection of lost or divergent data: datadir_rollback_*.go, log_divergence.go,
+//     vote_restriction.go, lost_writes.go, state_hash.go
+//   - Backups and disaster recovery: backup.go, disaster_recovery.go, datadir_inspect.go
+//   - The memory quota and retention: state_quota*.go, available_memory.go, retention*.go
+//   - Credentials: auth_token.go, credential_expiry.go
+//   - The list of workers: worker_*.go
+//   - The node's part in job features: failure_handler.go, outbox*.go, stream.go, value_store.go
+//   - Status and alarms: status.go, alarm_store.go, watchdog.go, follower_lag.go
+//   - Metrics and tracing: metrics.go, *_metrics.go, job_stats.go, tracing.go
+//   - Fault injection for tests: failpoint_*.go
+//
 // The write-ahead log is package wal. The watch hub, the read index, the snapshot store, the
 // standalone workarounds for hashicorp/raft and the health findings are packages below
 // cluster/internal. [Node] wires them together with the unexported parts of this package.

@@ -10,20 +10,29 @@
 // an append-only event log with the wakes that the events trigger ([Events]), the handle grants
 // that give session scopes access to it ([Handles]), and the lease of its single owner ([Leases]).
 // Every lease carries a fencing token, so that writes from a superseded owner can be rejected; see
-// [Fence].
+// [Fence]. A finished process is stored until it is deleted ([Retention]).
 //
 // Further interfaces extend the core:
 //
 //   - [Queue], [Finisher] and [Appender]: job dispatch, retries and timeouts
 //   - [Schedules]: cron schedules
-//   - [Limits]: concurrency limits, rate limits and pauses
+//   - [Limits] and [LimitPreviews]: concurrency limits, rate limits and pauses
+//   - [Permits]: limits and budgets for the steps of a job
+//   - [Conversations] and [Questions]: jobs that wait for signals or for a person's answer
 //   - [Lives] and [Bulks]: continuing and restarting failed jobs, singly or in bulk
-//   - [Batches]: atomic multi-operation writes
+//   - [FailureHandlers]: jobs that run when another job fails
+//   - [Streams]: live output of running processes
+//   - [Values]: JSON that is too large for the state machine
+//   - [Outboxes]: exactly-once delivery from a transactional outbox
+//   - [Batches]: atomic writes, in which each [Operation] stands for a method of [Batchable]
 //   - [Sessions]: deduplication of retried writes
 //   - [Fences]: fencing token checks for external resources
-//   - [Pruning]: retention
-//   - [Search] and [Activities]: queries and statistics
-//   - [Admin], [Tokens], [Diagnostics] and [Losses]: cluster administration
+//   - [Pruning] and [Archiving]: retention rules, and archiving of finished processes
+//   - [Search], [Activities] and [Workers]: queries, statistics and the list of connected workers
+//   - [Tokens] and [People]: bearer tokens, and revoking the access of people who sign in
+//   - [Admin], [Diagnostics] and [Losses]: cluster administration
+//
+// Enum types that have a text encoding implement [Word].
 //
 // # Errors
 //
