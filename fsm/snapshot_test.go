@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -234,6 +236,38 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 	reruns.must(&RevokePerson{Person: bob, Block: true})
 	m = restored(t, goldenFile(t, 6, goldenSnapshot, write(t, reruns.m.Snapshot())))
 	want(t, "hash of the restored state of format 6", hashOfSnapshot(t, m.Snapshot()), reruns.hash())
+}
+
+// A comparison of two hashes would miss a table that neither snapshot writes.
+func TestGoldenSnapshots_AreWrittenAgainUnchanged(t *testing.T) {
+	for format := firstFormat; format <= NewestFormat; format++ {
+		text, err := os.ReadFile(fmt.Sprintf("testdata/format-%d/%s.hex", format, goldenSnapshot))
+		if err != nil {
+			t.Fatal(err)
+		}
+		file, err := hex.DecodeString(strings.ReplaceAll(string(text), "\n", ""))
+		if err != nil {
+			t.Fatal(err)
+		}
+		again := write(t, restored(t, file).Snapshot())
+		if !bytes.Equal(framesOf(t, again), framesOf(t, file)) {
+			t.Errorf("the snapshot of format %d has other frames after a restore", format)
+		}
+	}
+}
+
+// A B-tree that freeze does not copy would change while its snapshot is written.
+func TestFreeze_CopiesEveryTree(t *testing.T) {
+	s := newState()
+	first, second := reflect.ValueOf(*s.freeze()), reflect.ValueOf(*s.freeze())
+	for _, field := range reflect.VisibleFields(first.Type()) {
+		if field.Type.Kind() != reflect.Interface {
+			continue
+		}
+		if first.FieldByIndex(field.Index).Equal(second.FieldByIndex(field.Index)) {
+			t.Errorf("freeze does not copy %s", field.Name)
+		}
+	}
 }
 
 // TestARestoredMachineAnswersAsTheOther restores into one that had another state.
