@@ -139,7 +139,26 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.signalIDs.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.outboxes.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes+s.tokens.groupBytes+s.revocations.Len()*revocationBytes+s.budgets.rows.Len()*budgetBytes) + s.sessions.all.bytes
+	bytes := s.bytes
+	bytes += s.grants.bytes
+	bytes += s.schedules.bytes
+	bytes += s.lines.memory()
+	bytes += s.trees.memory()
+	bytes += s.keyed.memory()
+	bytes += s.merges.bytes
+	bytes += s.signalIDs.bytes
+	bytes += s.reliances.byHolder.Len() * relianceBytes
+	bytes += s.streams.bytes
+	bytes += s.values.bytes
+	bytes += s.archive.bytes
+	bytes += s.outboxes.bytes
+	bytes += s.bulks.memory()
+	bytes += s.sessions.rows.Len() * sessionBytes
+	bytes += s.tokens.rows.Len() * tokenBytes
+	bytes += s.tokens.groupBytes
+	bytes += s.revocations.Len() * revocationBytes
+	bytes += s.budgets.rows.Len() * budgetBytes
+	return uint64(bytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a

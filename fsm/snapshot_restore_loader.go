@@ -47,46 +47,57 @@ type stateLoader struct {
 // loaders has a function for every frame type except the end frame.
 var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	framePosition: (*stateLoader).loadPosition,
-	frameMember:   (*stateLoader).loadMember,
+	frameMember:   decoded((*stateLoader).loadMember),
 	frameProcess:  (*stateLoader).loadProcess,
 	frameEvent:    (*stateLoader).loadEvent,
-	frameGrant:    (*stateLoader).loadGrant,
-	frameSession:  (*stateLoader).loadSession,
+	frameGrant:    decoded((*stateLoader).loadGrant),
+	frameSession:  decoded((*stateLoader).loadSession),
 	frameAnswer:   (*stateLoader).loadAnswer,
-	frameToken:    (*stateLoader).loadToken,
-	frameTakeover: (*stateLoader).loadTakeover,
+	frameToken:    decoded((*stateLoader).loadToken),
+	frameTakeover: decoded((*stateLoader).loadTakeover),
 
-	frameRetention: (*stateLoader).loadRetention,
-	frameSchedule:  (*stateLoader).loadSchedule,
+	frameRetention: decoded((*stateLoader).loadRetention),
+	frameSchedule:  decoded((*stateLoader).loadSchedule),
 
 	frameLimit:       (*stateLoader).loadLimit,
-	frameWindow:      (*stateLoader).loadWindow,
+	frameWindow:      decoded((*stateLoader).loadWindow),
 	frameTurn:        (*stateLoader).loadTurn,
 	framePrunedLease: (*stateLoader).loadPrunedLease,
 	frameReview:      (*stateLoader).loadReview,
 
-	frameBulk:        (*stateLoader).loadBulk,
-	frameBulkItem:    (*stateLoader).loadBulkItem,
+	frameBulk:        decoded((*stateLoader).loadBulk),
+	frameBulkItem:    decoded((*stateLoader).loadBulkItem),
 	frameEarlierLife: (*stateLoader).loadEarlierLife,
 
 	frameMerge:      (*stateLoader).loadMerge,
-	frameHistory:    (*stateLoader).loadHistory,
+	frameHistory:    decoded((*stateLoader).loadHistory),
 	frameStarvation: (*stateLoader).loadStarvation,
 	frameStream:     (*stateLoader).loadStream,
-	frameValue:      (*stateLoader).loadValue,
+	frameValue:      decoded((*stateLoader).loadValue),
 
 	frameArchive:     (*stateLoader).loadArchive,
 	frameFinish:      (*stateLoader).loadFinish,
 	frameFinishEvent: (*stateLoader).loadFinishEvent,
 
-	frameReliance: (*stateLoader).loadReliance,
+	frameReliance: decoded((*stateLoader).loadReliance),
 
 	frameOutbox:      (*stateLoader).loadOutbox,
 	frameSignalID:    (*stateLoader).loadSignalID,
 	frameBudget:      (*stateLoader).loadBudget,
 	framePermit:      (*stateLoader).loadPermit,
 	frameOpenedQueue: (*stateLoader).loadOpenedQueue,
-	frameRevocation:  (*stateLoader).loadRevocation,
+	frameRevocation:  decoded((*stateLoader).loadRevocation),
+}
+
+// decoded adapts a function that takes a frame's row, which the function may keep.
+func decoded[Row any](load func(*stateLoader, *Row) error) func(*stateLoader, []byte) error {
+	return func(l *stateLoader, payload []byte) error {
+		row := new(Row)
+		if err := decodeMsgpack(payload, row); err != nil {
+			return err
+		}
+		return load(l, row)
+	}
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -157,15 +168,11 @@ func (l *stateLoader) loadPosition(payload []byte) error {
 	return nil
 }
 
-func (l *stateLoader) loadMember(payload []byte) error {
-	var m member
-	if err := decodeMsgpack(payload, &m); err != nil {
-		return err
-	}
+func (l *stateLoader) loadMember(m *member) error {
 	if last, _, ok := l.state.members.Max(); ok && m.NodeID <= last {
 		return fmt.Errorf("member %q out of order", m.NodeID)
 	}
-	l.state.members.Set(m.NodeID, m)
+	l.state.members.Set(m.NodeID, *m)
 	return nil
 }
 
@@ -275,11 +282,7 @@ func (l *stateLoader) finishProcess() error {
 	return nil
 }
 
-func (l *stateLoader) loadGrant(payload []byte) error {
-	g := new(grant)
-	if err := decodeMsgpack(payload, g); err != nil {
-		return err
-	}
+func (l *stateLoader) loadGrant(g *grant) error {
 	p, ok := l.state.processes.Get(g.ProcessID)
 	if !ok {
 		return fmt.Errorf("a grant for the unknown process %q", g.ProcessID)
@@ -293,11 +296,7 @@ func (l *stateLoader) loadGrant(payload []byte) error {
 	return nil
 }
 
-func (l *stateLoader) loadSession(payload []byte) error {
-	var frame sessionFrame
-	if err := decodeMsgpack(payload, &frame); err != nil {
-		return err
-	}
+func (l *stateLoader) loadSession(frame *sessionFrame) error {
 	if last, _, ok := l.state.sessions.rows.Max(); ok && string(frame.ID[:]) <= last {
 		return fmt.Errorf("session %x comes twice or out of order", frame.ID)
 	}
@@ -326,11 +325,7 @@ func (l *stateLoader) loadAnswer(payload []byte) error {
 	return nil
 }
 
-func (l *stateLoader) loadToken(payload []byte) error {
-	row := new(token)
-	if err := decodeMsgpack(payload, row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadToken(row *token) error {
 	if last, _, ok := l.state.tokens.rows.Max(); ok && row.ID <= last || row.ID != tokenID(row.Hash) {
 		return fmt.Errorf("token %q comes twice, out of order or with another id", row.ID)
 	}
@@ -338,49 +333,33 @@ func (l *stateLoader) loadToken(payload []byte) error {
 	return nil
 }
 
-func (l *stateLoader) loadRevocation(payload []byte) error {
-	var row registry.Revocation
-	if err := decodeMsgpack(payload, &row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadRevocation(row *registry.Revocation) error {
 	if last, _, ok := l.state.revocations.Max(); ok && row.Person <= last {
 		return fmt.Errorf("the revocation of %q comes twice or out of order", row.Person)
 	}
-	l.state.revocations.Set(row.Person, row)
+	l.state.revocations.Set(row.Person, *row)
 	return nil
 }
 
-func (l *stateLoader) loadTakeover(payload []byte) error {
-	var row TakeoverRow
-	if err := decodeMsgpack(payload, &row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadTakeover(row *TakeoverRow) error {
 	rows := l.state.takeovers
 	if n := len(rows); row.Word == 0 || n == maxTakeovers || n > 0 && row.Index <= rows[n-1].Index {
 		return fmt.Errorf("the takeover at entry %d comes twice, out of order or without a history ID", row.Index)
 	}
-	l.state.takeovers, l.state.Word = append(rows, row), row.Word
+	l.state.takeovers, l.state.Word = append(rows, *row), row.Word
 	return nil
 }
 
-func (l *stateLoader) loadRetention(payload []byte) error {
-	var rule registry.RetentionRule
-	if err := decodeMsgpack(payload, &rule); err != nil {
-		return err
-	}
+func (l *stateLoader) loadRetention(rule *registry.RetentionRule) error {
 	rules := l.state.retention
 	if n := len(rules); n == registry.MaxRetentionRules || n > 0 && rule.Kind <= rules[n-1].Kind {
 		return fmt.Errorf("the retention of kind %q comes twice or out of order", rule.Kind)
 	}
-	l.state.retention = append(rules, rule)
+	l.state.retention = append(rules, *rule)
 	return nil
 }
 
-func (l *stateLoader) loadSchedule(payload []byte) error {
-	row := new(Schedule)
-	if err := decodeMsgpack(payload, row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadSchedule(row *Schedule) error {
 	if last, _, ok := l.state.schedules.rows.Max(); ok && scheduleID(row.Key) <= last || row.Spec() == nil {
 		return fmt.Errorf("the schedule %q comes twice, out of order or without a spec", row.Key.Name)
 	}
@@ -416,15 +395,11 @@ func (l *stateLoader) loadPrunedLease(payload []byte) error {
 	return loadInOrder(payload, l.state.lines.prunedLeases, l.state.keepLease)
 }
 
-func (l *stateLoader) loadWindow(payload []byte) error {
-	var row window
-	if err := decodeMsgpack(payload, &row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadWindow(row *window) error {
 	if last, _, _ := l.state.lines.windows.Max(); row.Key <= last || len(row.Starts) == 0 {
 		return fmt.Errorf("the window of key %q comes twice, out of order or empty", row.Key)
 	}
-	l.state.lines.putWindow(row)
+	l.state.lines.putWindow(*row)
 	return nil
 }
 
@@ -436,24 +411,16 @@ func (l *stateLoader) loadReview(payload []byte) error {
 	return decodeMsgpack(payload, l.state.lines.cursor)
 }
 
-func (l *stateLoader) loadBulk(payload []byte) error {
-	var row Bulk
-	if err := decodeMsgpack(payload, &row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadBulk(row *Bulk) error {
 	rows := l.state.bulks.rows
 	if n := len(rows); n == registry.MaxBulks || n > 0 && row.ID <= rows[n-1].ID {
 		return fmt.Errorf("bulk %d comes twice or out of order", row.ID)
 	}
-	l.state.bulks.rows = append(rows, newBulk(row))
+	l.state.bulks.rows = append(rows, newBulk(*row))
 	return nil
 }
 
-func (l *stateLoader) loadBulkItem(payload []byte) error {
-	var item BulkItem
-	if err := decodeMsgpack(payload, &item); err != nil {
-		return err
-	}
+func (l *stateLoader) loadBulkItem(item *BulkItem) error {
 	table := &l.state.bulks
 	if len(table.rows) == 0 {
 		return errors.New("an item that belongs to no bulk")
@@ -463,9 +430,9 @@ func (l *stateLoader) loadBulkItem(payload []byte) error {
 	lastRefused, _, _ := b.refused.Max()
 	switch {
 	case item.Refusal != "" && item.ProcessID > lastRefused:
-		b.refused.Load(item.ProcessID, item)
+		b.refused.Load(item.ProcessID, *item)
 	case item.Refusal == "" && item.ProcessID > lastPending && lastRefused == "":
-		b.add(item)
+		b.add(*item)
 	default:
 		return fmt.Errorf("the item %q of bulk %d comes twice or out of order", item.ProcessID, b.ID)
 	}
@@ -499,30 +466,22 @@ func (l *stateLoader) loadID(payload []byte, table *merges, mayHave func(*proces
 	return nil
 }
 
-func (l *stateLoader) loadReliance(payload []byte) error {
-	var row reliance
-	if err := decodeMsgpack(payload, &row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadReliance(row *reliance) error {
 	table := &l.state.reliances
 	holder, _ := l.state.processes.Get(row.HolderID)
 	cause, _ := l.state.processes.Get(row.CauseID)
-	if last, ok := table.byHolder.Max(); holder == nil || cause == nil || ok && !table.byHolder.Less(last, row) {
+	if last, ok := table.byHolder.Max(); holder == nil || cause == nil || ok && !table.byHolder.Less(last, *row) {
 		return fmt.Errorf("the reliance of %q on %q comes twice, out of order or without its processes", row.CauseID, row.HolderID)
 	}
 	table.put(reliance{HolderID: holder.id, CauseID: cause.id})
 	return nil
 }
 
-func (l *stateLoader) loadHistory(payload []byte) error {
-	var row grantHistory
-	if err := decodeMsgpack(payload, &row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadHistory(row *grantHistory) error {
 	if last, _, _ := l.state.lines.histories.Max(); row.Key <= last || len(row.Grants) == 0 {
 		return fmt.Errorf("the grant history of key %q comes twice, out of order or empty", row.Key)
 	}
-	l.state.lines.putHistory(row)
+	l.state.lines.putHistory(*row)
 	return nil
 }
 
@@ -563,11 +522,7 @@ func (l *stateLoader) loadStream(payload []byte) error {
 	return nil
 }
 
-func (l *stateLoader) loadValue(payload []byte) error {
-	row := new(Value)
-	if err := decodeMsgpack(payload, row); err != nil {
-		return err
-	}
+func (l *stateLoader) loadValue(row *Value) error {
 	_, known := l.state.processes.Get(row.ProcessID)
 	if last, _, _ := l.state.values.rows.Max(); row.ID <= last || row.ProcessID != "" && !known {
 		return fmt.Errorf("large value %q comes twice, out of order or without its process", row.ID)
