@@ -46,7 +46,7 @@
 //   - Adapters for hashicorp/raft: raft_*.go, local_raft.go
 //   - Elections and leadership: election.go, leader_state.go, leader_takeover.go,
 //     leadership_transfer.go
-//   - Time: leader_clock.go, clock_skew.go, time_zones.go
+//   - Time: leader_clock.go, clock_skew.go
 //   - Bootstrap, membership and upgrades: bootstrap*.go, node_identity.go, membership.go,
 //     format_upgrade.go
 //   - The data directory: storage.go, stable_store.go, last_applied.go, startup_check.go,
@@ -59,9 +59,10 @@
 //   - The memory quota and retention: state_quota*.go, available_memory.go, retention*.go
 //   - Credentials: auth_token.go, credential_expiry.go
 //   - The list of workers: worker_*.go
-//   - The node's part in job features: failure_handler.go, outbox*.go, stream.go, value_store.go
+//   - The node's part in job features: failure_handler.go, outbox*.go, stream.go, value_store.go,
+//     time_zones.go
 //   - Status and alarms: status.go, alarm_store.go, watchdog.go, follower_lag.go
-//   - Metrics and tracing: metrics.go, *_metrics.go, job_stats.go, tracing.go
+//   - Metrics, statistics and tracing: metrics.go, *_metrics.go, job_stats.go, tracing.go
 //   - Fault injection for tests: failpoint_*.go
 //
 // The write-ahead log is package wal. The watch hub, the read index, the snapshot store, the

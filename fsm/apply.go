@@ -105,6 +105,7 @@ type EntryResult struct {
 func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error) {
 	// 1. Check the entry. It takes effect only if Raft committed it in the term in which it was
 	// decided, and not before that term's takeover. A deposed leader's entry is thus rejected.
+	// An entry that cannot be decoded, or whose leader has another history, is fatal.
 	e, err := DecodeEntry(data)
 	if err != nil {
 		return EntryResult{}, fmt.Errorf("log entry %d cannot be applied: %w", index, err)
@@ -124,11 +125,11 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	s.lines.gained, s.lines.reviewed, s.lines.permits.reviewed = nil, 0, 0
 	claimsWaited := s.trees.stopping.Len() > 0 // claims may have to wait for a pending cancellation
 
-	// 2. Advance the clock to the leader's timestamp, which is the same on every replica.
+	// 2. Advance the clock and lease time by the leader's timestamp, which every replica has.
 	s.advanceClock(e.StampMs, takeover)
 
 	// 3. Expire what is due, and pass on the capacity that this frees, before any command sees the
-	// state. Each call does a bounded amount of work, and leaves the rest to later entries.
+	// state. Timers and reviews have an allowance per entry, and leave the rest to later entries.
 	s.passTime()         // delays, timeouts and leases of processes
 	s.passLimitTime()    // starts that leave a rate window, and leases of pruned processes
 	s.endPauses()        // pauses that steps have put on limit keys
@@ -138,8 +139,8 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	s.endSessions()      // client sessions
 	s.endTokens()        // bearer tokens
 
-	// 4. Apply the commands in order. A rejection does not stop the later commands. Capacity that a
-	// command frees is offered to its waiters before the next command can take it.
+	// 4. Apply the commands in order. A rejection does not stop the later commands. After each one,
+	// review offers the freed capacity to its waiters, as far as the entry's allowance goes.
 	s.changes = make([]registry.ProcessChange, 0, len(e.Commands))
 	result := EntryResult{Index: index, Results: make([]Result, len(e.Commands))}
 	clusterID, givenUp := s.ClusterID, s.GivenUp

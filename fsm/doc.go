@@ -32,7 +32,7 @@
 //   - Takeovers, members and the clock: cluster_commands.go, leader_history.go, skip_time.go
 //   - Recovery from data loss: accept_data_loss.go, disaster_recovery.go
 //   - Deduplication of retried writes: client_session.go, request_fingerprint.go, response_cache.go
-//   - Batches: atomic_batch.go, batch_completion.go, similar_registration.go
+//   - Batches: atomic_batch.go, similar_registration.go
 //   - Bearer tokens and sign-in: auth.go, people.go
 //
 // The process registry:
@@ -49,6 +49,7 @@
 //
 //   - Dispatch order: queue.go, subqueue.go, round_robin.go, started_first.go
 //   - Matching jobs to workers: handler_version*.go, workflow_dispatch.go
+//   - Completing many jobs in one write: batch_completion.go
 //   - Retries, timeouts and failures: retries_and_timeouts.go, crash_isolation.go,
 //     step_failures.go, failure_handler.go
 //   - Suspension, signals and questions: suspend.go, provisional_suspension.go,

@@ -37,7 +37,7 @@ func (s *state) cannotResume(w *permit) bool {
 	return l.isUnserved(&line) || slices.ContainsFunc(keysOf(line.OfKind, line.Keys), blocks)
 }
 
-// lapseHolds begins each entry. It frees the capacity for which no worker has come.
+// lapseHolds frees the capacity for which no worker has come.
 func (s *state) lapseHolds() {
 	t := s.lines.permits
 	clear(t.stayedFull)

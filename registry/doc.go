@@ -14,7 +14,8 @@
 //
 // Further interfaces extend the core:
 //
-//   - [Queue], [Finisher] and [Appender]: job dispatch, retries and timeouts
+//   - [Queue]: job dispatch, retries and timeouts
+//   - [Finisher] and [Appender]: completions and events for many processes in one call
 //   - [Schedules]: cron schedules
 //   - [Limits] and [LimitPreviews]: concurrency limits, rate limits and pauses
 //   - [Permits]: limits and budgets for the steps of a job
