@@ -185,6 +185,8 @@ func (t *targets) pick(via route) *target {
 			l.conn.Connect() // gRPC does not reconnect an idle connection by itself
 		}
 	}
+	// A connection whose first call is a long poll must know from which term an election counts.
+	picked.term = cmp.Or(picked.term, t.term)
 	picked.users++
 	return picked
 }
@@ -222,6 +224,7 @@ func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 		t.fallback, t.failures = from, 0
 	}
 	if t.leader != nil && (answer.Term < t.term || strings.EqualFold(t.leader.addr, answer.LeaderAddr)) {
+		t.term = max(t.term, answer.Term)
 		return
 	}
 	if next := t.learn(answer.LeaderAddr); next != nil {

@@ -45,6 +45,15 @@ func TestSilentNode_IsLeft(t *testing.T) {
 		time.AfterFunc(3100*time.Millisecond, func() { cluster.depose(cluster.members[1]) })
 		mustEndWithin(t, 7*time.Second, func() error { return pollCall(t.Context(), c) })
 	})
+	// After all nodes have moved, the same one may lead again, while its old connection is dead.
+	inSimulatedTime(t, "FirstCallToALeaderThatIsElectedAgain", func(t *testing.T, cluster *fakeCluster) {
+		leader := cluster.members[0]
+		c := cluster.dial([]string{cluster.members[1].addr, leader.addr}, WithoutSessions())
+		awaitLeader(t, c, leader.addr)
+		cluster.depose(leader)
+		inSession := registry.WithSession(t.Context(), registry.SessionStamp{ID: "session", Sequence: 1, Floor: 1})
+		mustEndWithin(t, 4*time.Second, func() error { return pollCall(inSession, c) })
+	})
 	inSimulatedTime(t, "LongPollTwice", func(t *testing.T, cluster *fakeCluster) {
 		cluster.idleTerms = 1
 		c := cluster.dial(cluster.addrs())
