@@ -295,6 +295,20 @@ void suite("a request", { concurrency: true }, () => {
     await canceled;
   });
 
+  test("that has failed behind a load balancer is repeated on the probe's connection", limit, async (t) => {
+    const probed = deferred();
+    const failing = await proxy(t, node(), async () => {
+      await probed.promise;
+      await sleep(100); // between two probes, when their connection is idle
+      return new Response("", { status: 503 });
+    });
+    const healthy = await proxy(t, node(), (call) => forwardAs("a", first, call).finally(() => probed.resolve()));
+    const frozen = await proxy(t, node(), () => never);
+    const backends = [failing, healthy];
+    const balancer = await relay(t, () => backends.shift() ?? frozen);
+    await clientOf([balancer.url]).submit("any", null, { signal: t.signal });
+  });
+
   test("is not harmed by a gateway that forbids probes", limit, async (t) => {
     const seen: string[] = [];
     const gateway = await proxy(t, node(), async ({ method, forward }) => {

@@ -98,7 +98,10 @@ export class Failover {
   failed(node: number): void {
     if (this.route.node !== node) return;
     this.#untried = (node + 1) % this.#connection.nodes.length;
-    this.route = { node: this.#untried, pool: this.route.pool };
+    // A lone address may be a load balancer's, which can give every new connection to the frozen node.
+    const probed = this.#untried === node ? this.#idle.get(node) : undefined;
+    if (probed) this.#idle.delete(node);
+    this.route = probed ?? { node: this.#untried, pool: this.route.pool };
   }
 
   #noteLeader(answer: AnswerInfo): void {
