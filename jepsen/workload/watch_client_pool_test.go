@@ -4,10 +4,13 @@ package workload
 
 import (
 	"context"
+	"net"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
@@ -43,8 +46,15 @@ func TestStreamsAreJudgedRightOverASoundNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// After a reset, a watcher would otherwise move to the address that the node advertises.
+	onlyFront := grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		if addr != front {
+			return nil, net.ErrClosed
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	})
 	for _, name := range []string{"w1", "w2", "w3"} {
-		watcher, err := DialWatcher(name, []string{front}, map[string]string{front: "n1"}, recorder, client.WithDialOptions())
+		watcher, err := DialWatcher(name, []string{front}, map[string]string{front: "n1"}, recorder, client.WithDialOptions(onlyFront))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -53,7 +53,9 @@ func (a *travelAgency) ends(d *desk, state registry.ProcessState, runs string) {
 	ctx, stop := context.WithCancel(d.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = w.Run(ctx) })
-	d.run("job", "await", "trip-8")
+	if _, err := work.AwaitTree(ctx, d.Registry, "trip-8"); err != nil {
+		d.t.Error(err)
+	}
 	stop()
 	running.Wait()
 
