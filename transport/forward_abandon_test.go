@@ -84,3 +84,35 @@ func TestForward_AbandonsOnlyALeaderThatIsDeposedAndSilent(t *testing.T) {
 		})
 	}
 }
+
+// failingLeader loses its connection during every call.
+type failingLeader struct {
+	grpc.ClientConnInterface
+	calls int
+}
+
+func (l *failingLeader) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
+	l.calls++
+	return status.FromContextError(context.Canceled).Err()
+}
+
+func TestForward_LongPollIsNotSentAgainBeyondItsDeadline(t *testing.T) {
+	elected := make(chan struct{})
+	close(elected)
+	old := new(failingLeader)
+	f := &forwarder{conns: &electing{conn: old, changed: elected}, stopping: t.Context()}
+	f.leader = func() (string, string, bool) { return "leader", "", false }
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	// A select chooses at random, so one poll could escape a repeat by luck.
+	const polls = 50
+	for range polls {
+		info := &grpc.UnaryServerInfo{FullMethod: pb.Jobs_AwaitJob_FullMethodName}
+		if _, err := f.forward(ctx, &pb.AwaitJobRequest{WaitMs: 30_000}, info, nil); registry.CodeOf(err) != registry.CodeNoLeader {
+			t.Fatal(err)
+		}
+	}
+	if old.calls != polls {
+		t.Errorf("%d polls were sent %d times", polls, old.calls)
+	}
+}
