@@ -226,8 +226,8 @@ func awaitTerm(t *testing.T, watch *ChangeWatch, term uint64) error {
 func (c *fakeCluster) dial(addrs []string, opts ...Option) *Client {
 	client := mustDialSessions(c.t, addrs, opts...)
 	mustCall(c.t, client, writeCall)
-	for !c.released && client.targets.membersHash.Load() == 0 {
-		time.Sleep(time.Millisecond)
+	if !c.released {
+		awaitMembers(c.t, c, client)
 	}
 	return client
 }

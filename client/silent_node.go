@@ -103,7 +103,8 @@ func (t *targets) heard(from *target) {
 }
 
 // check probes a silent node, and then asks the others about it. One check serves all calls on the
-// connection. It ends when the node responds or is gone, or after an attempt timeout.
+// connection. It ends when the node responds or is gone. Otherwise it ends after the attempt
+// timeout, but no sooner than the default one.
 func (c *Client) check(silent *target) {
 	if silent.checking.Swap(true) {
 		return
