@@ -37,6 +37,14 @@ async def lose_then_take(app, run, wait, value="hello"):
     return loser
 
 
+async def until_taken(taken):
+    """Lets a new task begin its wait, and returns before that task gets the signal."""
+    await asyncio.sleep(0)
+    # After a restart of the handler, the thread would race against the recorded signal.
+    if not taken.is_set():
+        await asyncio.to_thread(taken.wait, 20)
+
+
 @pytest.mark.parametrize(
     ("wait", "version"), [("wait_for", None), ("wait_for", 1), ("with a timeout", 1), ("future", 1)]
 )
@@ -121,7 +129,7 @@ def test_a_signal_that_is_taken_while_the_handler_returns_is_reported(cluster, k
         async def job(run, _):
             await run.step("send", app.signal, run.job_id, "message", "hello")
             tasks.append(asyncio.create_task(run.wait_for("message", str)))
-            await asyncio.to_thread(taken.wait, 20)
+            await until_taken(taken)
             run._attempt.root.runner.add_done_callback(lambda _: returned.set())
 
         with running(app):
@@ -146,9 +154,8 @@ def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, 
         async def listen():
             heard.append(await run.wait_for("message", str, timeout=timeout))
 
-        heard.clear()  # a restart of the handler starts over
         listener = asyncio.create_task(listen())
-        await asyncio.to_thread(taken.wait, 20)
+        await until_taken(taken)
         listener.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await listener
@@ -160,8 +167,7 @@ def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, 
         @app.job(kind, version=1)
         async def job(run, continued):
             if continued or run.job_id != kind:
-                with contextlib.suppress(TimeoutError):
-                    heard.append(await run.wait_for("message", str, timeout=0))
+                heard.append(("next", await run.wait_for("message", str, timeout=0)))
                 return
             if end == "step":
                 await run.step("listen", cancel_listener, run)
@@ -177,8 +183,7 @@ def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, 
             app.sync.result(kind, timeout=20)
             if successor := app.sync.get(kind).successor:
                 app.sync.result(successor, timeout=20)
-    # A replay may deliver the signal before the listener is canceled. It is heard once either way.
-    assert heard == ["hello"]
+    assert heard == [("next", "hello")]
     assert not [warning for warning in warnings_of(cluster, first) if "message" in warning]
 
 
