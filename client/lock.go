@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -47,7 +47,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		defer context.AfterFunc(c.ctx, stop)()
 	}
 
-	host, _ := os.Hostname()
+	host, _ := simhook.Hostname()
 	owner := LocalOwner(cmp.Or(host, "unknown"))
 	mayTakeFrom := func(holder registry.LeaseOwnerIdentity) bool {
 		return holder.SameIncarnation(owner) || options.reclaim && JudgeHolder(holder, owner) == registry.VerdictDead

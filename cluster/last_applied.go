@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 )
 
 // appliedFile records the last applied entry in the data directory. After a restart the state
@@ -53,7 +55,7 @@ func writeApplied(dir string, a applied) error {
 	if err := os.WriteFile(path+".tmp", text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(path+".tmp", path)
+	return simhook.Write(path, appliedFile, func() error { return os.Rename(path+".tmp", path) })
 }
 
 // lastApplied returns the last entry that this node ever applied, including before a restart.

@@ -69,7 +69,7 @@ func openStable(path string, readOnly bool) (*stableStore, error) {
 			return nil, errors.Join(err, store.Close())
 		}
 	}
-	return &stableStore{raftfix.StableStore{BoltStore: store}}, nil
+	return &stableStore{raftfix.StableStore{BoltStore: raftfix.BoltStore{BoltStore: store, Path: path}}}, nil
 }
 
 var errOldForm = errors.New("the file contains a raft log written by a pre-release version: start with an empty data directory")

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 )
 
 // KeyVoteTerm and KeyVoteCandidate are the keys under which Raft stores its last vote.
@@ -22,7 +24,7 @@ var noCandidate = []byte{0}
 // and keeps the candidate in memory. After a restart the node rejects every vote request for that
 // term. This costs no election, since a candidate asks only once per term.
 type StableStore struct {
-	*raftboltdb.BoltStore
+	BoltStore
 	// candidate is the node that this process last voted for. Only Raft's main loop accesses it.
 	candidate []byte
 }
@@ -71,6 +73,22 @@ func (s *StableStore) SetUint64(key []byte, value uint64) error {
 		s.candidate = nil
 	}
 	return s.BoltStore.SetUint64(key, value)
+}
+
+// BoltStore is the file of a [StableStore]. A simulation can interrupt each of its writes.
+type BoltStore struct {
+	*raftboltdb.BoltStore
+	Path string
+}
+
+// Set implements [raft.StableStore].
+func (b BoltStore) Set(key, value []byte) error {
+	return simhook.Write(b.Path, string(key), func() error { return b.BoltStore.Set(key, value) })
+}
+
+// SetUint64 implements [raft.StableStore].
+func (b BoltStore) SetUint64(key []byte, value uint64) error {
+	return simhook.Write(b.Path, string(key), func() error { return b.BoltStore.SetUint64(key, value) })
 }
 
 func unlessMissing(err error) error {

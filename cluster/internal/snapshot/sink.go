@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 )
 
 const (
@@ -141,7 +142,7 @@ func (s *sink) commit() error {
 	err := wal.SyncFolder(s.store.Path(s.ID()) + TempSuffix)
 	if err != nil {
 		err = errors.Join(err, s.SnapshotSink.Cancel())
-	} else if err = s.SnapshotSink.Close(); err == nil {
+	} else if err = simhook.Write(s.store.dir, Dir, s.SnapshotSink.Close); err == nil {
 		s.store.failpoint("snapshot.mark.before")
 		err = s.store.RaiseHighWaterMark(s.index)
 	}

@@ -18,6 +18,9 @@ import (
 type Network struct {
 	// OnWrite, if set before the first connection, sees every write.
 	OnWrite func(link Link, data []byte)
+	// Distance, if replaced before the first connection, returns the latency that a link has beyond that
+	// of a local network.
+	Distance func(Link) time.Duration
 
 	mu        sync.Mutex
 	listeners map[netip.Addr]*Endpoint
@@ -36,7 +39,7 @@ type Link struct{ From, To netip.Addr }
 // Reversed returns the opposite direction.
 func (l Link) Reversed() Link { return Link{l.To, l.From} }
 
-// The one-way latency of a healthy link.
+// The one-way latency of a healthy link in a local network.
 const minLatency, MaxLatency = 100 * time.Microsecond, time.Millisecond
 
 // Port is the port of every listener.
@@ -45,6 +48,7 @@ const Port = 1
 // New returns a network without hosts.
 func New() *Network {
 	return &Network{
+		Distance:  func(Link) time.Duration { return 0 },
 		listeners: make(map[netip.Addr]*Endpoint), conns: make(map[*conn]struct{}),
 		cuts: make(map[Link]int), delays: make(map[netip.Addr]time.Duration), restored: make(chan struct{}),
 	}
@@ -98,7 +102,7 @@ func (n *Network) Reset(links ...Link) {
 
 // latency draws the delay of one write. n.mu must be held.
 func (n *Network) latency(l Link) time.Duration {
-	return minLatency + rand.N(MaxLatency-minLatency+n.delays[l.From]+n.delays[l.To])
+	return n.Distance(l) + minLatency + rand.N(MaxLatency-minLatency+n.delays[l.From]+n.delays[l.To])
 }
 
 // Endpoint is one process's access to the network. It is a [net.Listener] that also dials.
@@ -169,7 +173,8 @@ func (e *Endpoint) DialContext(ctx context.Context, _, addr string) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	time.Sleep(2 * minLatency)
+	link := Link{e.host, target.Addr()}
+	time.Sleep(2*minLatency + e.network.Distance(link) + e.network.Distance(link.Reversed()))
 	for {
 		c, restored, err := e.connect(target.Addr())
 		if restored == nil {
