@@ -23,6 +23,8 @@ const (
 	maxSimulatedTime = 12 * time.Hour
 	maxRuns          = 100_000
 	maxParallel      = 1024
+	// consensusTime is short, so that a campaign tries many settings, and the state stays small.
+	consensusTime = 2 * time.Minute
 )
 
 type simulateFlags struct {
@@ -39,6 +41,9 @@ func simulateCommand() *cobra.Command {
 under faults. The seed decides everything: the settings, the faults, the jobs and the
 order of goroutines. With the same commit, Go version and CPU, it gives the same hash.
 
+With --consensus, three or five nodes at a distance serve only writes, reads and locks,
+under far more faults. That mode looks for bugs in elections, replication and recovery.
+
 A run that fails prints the command that repeats it, and leaves report.html and
 trace.log. See docs/design/simulated-time.md.
 
@@ -51,13 +56,16 @@ Exit codes:
 ` + simulationChoices(),
 		Example: "  go run ./jepsen simulate --seed 7 --time 1h\n" +
 			"  go run ./jepsen simulate --runs 20 --require torn-append,job-expired\n" +
+			"  go run ./jepsen simulate --consensus --cpu-time 10m\n" +
 			"  go run ./jepsen simulate --time 10m --nemesis crash,clock-jump --dir /tmp/simulation\n" +
 			"  go run ./jepsen simulate --mutant raft-695 --nemesis late-votes   # see a failure",
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
 	flags.Uint64Var(&f.Seed, "seed", 0, "seed `number` of the first run (default random, and printed)")
-	flags.DurationVar(&f.Duration, "time", time.Hour, "simulated duration of each run")
+	flags.DurationVar(&f.Duration, "time", time.Hour, "simulated duration of each run; with --consensus, 2m by default")
+	flags.BoolVar(&f.Consensus, "consensus", false, "test consensus alone: no jobs, no scripts, and one fault after another")
+	flags.DurationVar(&f.CPULimit, "cpu-time", 0, "start runs until they have used this much CPU time, or have caught the mutant")
 	flags.IntVar(&f.Runs, "runs", 1, "`number` of runs, with consecutive seeds")
 	flags.IntVar(&f.Parallel, "parallel", 0, "`number` of runs at once (default one for each core)")
 	flags.BoolVar(&f.FailFast, "fail-fast", false, "start no further run after one has failed")
@@ -74,6 +82,12 @@ Exit codes:
 		}
 		if !flags.Changed("parallel") {
 			f.Parallel = min(runtime.GOMAXPROCS(0), maxParallel)
+		}
+		if f.Consensus && !flags.Changed("time") {
+			f.Duration = consensusTime
+		}
+		if f.CPULimit > 0 && !flags.Changed("runs") {
+			f.Runs = maxRuns
 		}
 		f.Out = cmd.OutOrStdout()
 		f.Keep = f.Dir != "" || f.Events
@@ -98,10 +112,17 @@ func simulationChoices() string {
 	general, scripts := simtest.FaultNames()
 	list("General faults:", general)
 	list("Faults that are scripted for Raft's known bugs:", scripts)
+	list("Faults of --consensus:", simtest.ConsensusFaultNames())
 	list("Mutants:", simulate.MutantNames())
 	fmt.Fprintln(&b, "Situations:")
-	for _, s := range simtest.Situations(nil) {
+	usual := simtest.Options{}.Situations(nil)
+	for _, s := range usual {
 		fmt.Fprintf(&b, "  %-19s %s\n", s.Name, s.Counted)
+	}
+	for _, s := range (simtest.Options{Consensus: true}).Situations(nil) {
+		if !slices.Contains(usual.Missed(), s.Name) {
+			fmt.Fprintf(&b, "  %-19s %s (--consensus)\n", s.Name, s.Counted)
+		}
 	}
 	return b.String()
 }
@@ -119,6 +140,10 @@ func (f *simulateFlags) check() error {
 		return fmt.Errorf("--parallel must be from 1 to %d", maxParallel)
 	case f.Seed > math.MaxUint64-uint64(f.Runs-1):
 		return errors.New("--seed is too large for that many runs")
+	case f.CPULimit < 0:
+		return errors.New("--cpu-time must not be negative")
+	case f.Consensus && f.Unrepeatable:
+		return errors.New("--consensus needs the runtime overlay: omit --unrepeatable")
 	case f.NoScripts && len(f.Faults) > 0:
 		return errors.New("give either --no-scripts or --nemesis")
 	case f.Mutant != "":
@@ -126,9 +151,13 @@ func (f *simulateFlags) check() error {
 			return err
 		}
 	}
+	faults := slices.Concat(simtest.FaultNames())
+	if f.Consensus {
+		faults = simtest.ConsensusFaultNames()
+	}
 	return errors.Join(
-		checkChoices("fault", slices.Concat(simtest.FaultNames()), f.Faults...),
-		checkChoices("situation", simtest.Situations(nil).Missed(), f.required...),
+		checkChoices("fault", faults, f.Faults...),
+		checkChoices("situation", f.Situations(nil).Missed(), f.required...),
 	)
 }
 
@@ -152,7 +181,11 @@ func (f *simulateFlags) simulate(ctx context.Context) (err error) {
 	if isTemporary {
 		defer os.Remove(f.Dir) // only if no run has left its output
 	}
-	fmt.Fprintf(f.Out, "seeds %d to %d, %v each\n", f.Seed, f.Seed+uint64(f.Runs-1), f.Duration)
+	if f.CPULimit > 0 {
+		fmt.Fprintf(f.Out, "seeds from %d, %v each, for up to %v of CPU time\n", f.Seed, f.Duration, f.CPULimit)
+	} else {
+		fmt.Fprintf(f.Out, "seeds %d to %d, %v each\n", f.Seed, f.Seed+uint64(f.Runs-1), f.Duration)
+	}
 	if err := f.Execute(ctx); err != nil && ctx.Err() == nil {
 		return err
 	}
@@ -161,10 +194,14 @@ func (f *simulateFlags) simulate(ctx context.Context) (err error) {
 
 // conclude prints the situations, and the totals in the last line.
 func (f *simulateFlags) conclude() error {
-	counts := simtest.Situations(f.Counts)
+	counts := f.Situations(f.Counts)
 	writeCovered(f.Out, counts)
 	if missed := counts.Missed(); len(missed) > 0 && f.Passed > 0 {
 		fmt.Fprintln(f.Out, "not covered:", strings.Join(missed, ", "))
+	}
+	fmt.Fprintf(f.Out, "CPU time of the runs: %v\n", f.CPU.Round(time.Second))
+	if f.CaughtAfter > 0 {
+		fmt.Fprintf(f.Out, "%s was caught after %v of CPU time\n", f.Mutant, f.CaughtAfter.Round(time.Second))
 	}
 	fmt.Fprintf(f.Out, "%v simulated: %d passed, %d failed, %d inconclusive\n", f.Simulated.Round(time.Second), f.Passed, len(f.Failed), len(f.Inconclusive))
 	lacking := slices.DeleteFunc(counts.Missed(), func(name string) bool { return !slices.Contains(f.required, name) })
@@ -173,7 +210,7 @@ func (f *simulateFlags) conclude() error {
 		return fmt.Errorf("%w: see the seeds %v", errViolated, f.Failed)
 	case len(f.Inconclusive) > 0:
 		return fmt.Errorf("inconclusive: see the seeds %v", f.Inconclusive)
-	case f.Passed < f.Runs:
+	case f.Passed < f.Runs && (f.CPULimit == 0 || f.CPU < f.CPULimit):
 		return errors.New("inconclusive: interrupted")
 	case len(lacking) > 0:
 		return fmt.Errorf("inconclusive: no run reached the required situations %s: add runs or time", strings.Join(lacking, ", "))

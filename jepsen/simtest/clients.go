@@ -39,7 +39,7 @@ func (dialer) OnlyDials() {}
 // dial returns a client that is closed when its process is killed or the run ends.
 func (s *simulation) dial(from *simnet.Endpoint, options ...client.Option) *client.Client {
 	var addrs []string
-	for _, i := range s.random.Perm(voters + 1) {
+	for _, i := range s.random.Perm(s.settings.Voters + 1) {
 		addrs = append(addrs, addrOf(nodeHost(i)))
 	}
 	dial := grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return from.DialContext(ctx, "tcp", addr) })

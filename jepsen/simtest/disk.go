@@ -20,9 +20,55 @@ const syncTime = 500 * time.Microsecond
 // errCrashed is the result of a write that a crash has interrupted.
 var errCrashed = errors.New("the process has crashed")
 
+// The names of the writes to the log and to the state machine. The others are named by [simhook.Write].
+const logAppend, logRemoval, stateMachine = "log append", "log removal", "state machine"
+
+// write is the moment before or after a write to one of a node's stores.
+type write struct {
+	*process
+	name string
+	done bool
+}
+
+// write shows a write to the interceptors, which may stall it or crash the node.
+func (p *process) write(name string, do func() error) error {
+	writes := &p.simulation.writes
+	if err := writes.pass(write{p, name, false}); err != nil {
+		return err
+	}
+	// The node has restarted on a copy of its files, which would lack this write.
+	if isClosed(p.discarded) {
+		return errCrashed
+	}
+	if err := do(); err != nil {
+		return err
+	}
+	if event, ok := eventOfWrite[name]; ok {
+		p.publish(event)
+	}
+	return writes.pass(write{p, name, true})
+}
+
+// writeFile implements [simhook.Write].
+func (s *simulation) writeFile(path, name string, do func() error) error {
+	if p, ok := s.directories.Load(filepath.Dir(path)); ok {
+		return p.(*process).write(name, do)
+	}
+	return do()
+}
+
+// crashInWrite crashes a node from the goroutine of one of its writes.
+func (p *process) crashInWrite() error {
+	p.endpoint.Kill()
+	_ = p.simulation.events.pass(event{nodeCrashed, p.id}) // no interceptor drops an event
+	<-p.discarded
+	return errCrashed
+}
+
 // logStore is a node's Raft log with the latency of a disk, and with its faults.
 type logStore struct {
 	raft.LogStore
+	process *process
 	// maxDelay is the most that an append takes beyond syncTime, in nanoseconds.
 	maxDelay atomic.Int64
 
@@ -41,7 +87,7 @@ func (l *logStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Lo
 func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	write := func() error {
 		time.Sleep(syncTime + time.Duration(rand.Int64N(1+l.maxDelay.Load())))
-		return l.LogStore.StoreLogs(logs)
+		return l.process.write(logAppend, func() error { return l.append(logs) })
 	}
 	l.mu.Lock()
 	for _, fault := range l.faults {
@@ -50,6 +96,23 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	l.mu.Unlock()
 	return write()
+}
+
+func (l *logStore) append(logs []*raft.Log) error {
+	// The entries may outlast an append that crashes.
+	l.process.stored(logs)
+	if err := l.LogStore.StoreLogs(logs); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(logs, func(entry *raft.Log) bool { return entry.Type == raft.LogConfiguration }) {
+		l.process.publish(configurationStored)
+	}
+	return nil
+}
+
+// DeleteRange implements [raft.LogStore].
+func (l *logStore) DeleteRange(first, last uint64) error {
+	return l.process.write(logRemoval, func() error { return l.LogStore.DeleteRange(first, last) })
 }
 
 // inject adds a fault until repair is called.

@@ -18,6 +18,19 @@ func (s *simulation) crashNode(victim *member) (heal func()) {
 	return nothing
 }
 
+// loseHost is a crash that no peer is told of. Connections and dials hang until the node restarts.
+func (s *simulation) loseHost(victim *member) (heal func()) {
+	if victim.reconnect == nil {
+		links := bothWays(append(linksFrom(victim.host, true), simnet.Link{From: victim.host, To: operatorHost}))
+		restore := s.network.Cut(links...)
+		victim.reconnect = func() {
+			s.network.Reset(links...)
+			restore()
+		}
+	}
+	return s.crashNode(victim)
+}
+
 func (s *simulation) crashAll(*member) (heal func()) {
 	for _, m := range s.members {
 		s.crash(m)
@@ -33,7 +46,7 @@ func (s *simulation) restartNode(victim *member) (heal func()) {
 // linksFrom returns the links from a host to every node, and optionally to the lease clients, the
 // producer and the workers.
 func linksFrom(host netip.Addr, clients bool) (links []simnet.Link) {
-	for i := range voters + 1 {
+	for i := range maxNodes {
 		links = append(links, simnet.Link{From: host, To: nodeHost(i)})
 	}
 	if clients {
@@ -242,52 +255,4 @@ func (s *simulation) isolateWorker(*member) (heal func()) {
 		return s.partition(reversed(links))
 	}
 	return s.partition(bothWays(links))
-}
-
-// replaceMember adds a node and removes another, and crashes the leader during one of the changes.
-func (s *simulation) replaceMember(leader *member) {
-	s.changingMembers.Store(true)
-	defer s.changingMembers.Store(false)
-	old := s.members[s.random.IntN(len(s.members))]
-	added := s.newMember()
-	s.start(added)
-	crashes := s.random.IntN(3)
-	s.changeMembers("add "+added.id, crashes == 0, func(ctx context.Context, leader *process) error {
-		return leader.AddMember(ctx, added.id, addrOf(added.host), false)
-	})
-	s.awaitRecovery("adding " + added.id)
-	old.removed.Store(true)
-	s.changeMembers("remove "+old.id, crashes == 1, func(ctx context.Context, leader *process) error {
-		return leader.RemoveMember(ctx, old.id, false)
-	})
-	s.crash(old)
-	s.members = slices.DeleteFunc(s.members, func(m *member) bool { return m == old })
-}
-
-// changeMembers repeats a membership change until it succeeds. It calls the leader directly, because
-// a client's retry would wait for a mutex that the first try holds.
-func (s *simulation) changeMembers(what string, crash bool, change func(context.Context, *process) error) {
-	var err error
-	changed := s.await(2*recoveryLimit, func() bool {
-		for _, m := range s.members {
-			s.start(m)
-		}
-		leader := s.leader()
-		if leader == nil {
-			return false
-		}
-		if crash {
-			crash = false
-			defer leader.endpoint.Kill()
-			time.AfterFunc(between(s.random, 0, 30*time.Millisecond), leader.endpoint.Kill)
-		}
-		ctx, cancel := context.WithTimeout(s.ctx, 15*time.Second)
-		defer cancel()
-		err = change(ctx, leader.process)
-		s.trace.printf("%s on %s: %v", what, leader.id, err)
-		return err == nil
-	})
-	if !changed {
-		s.abort("%s does not succeed: %v", what, err)
-	}
 }

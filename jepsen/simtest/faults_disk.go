@@ -22,9 +22,7 @@ func (s *simulation) crashInAppend(victim *member) (heal func()) {
 			_ = write() // the process does not live to see the result
 		}
 		time.Sleep(2 * simnet.MaxLatency)
-		p.endpoint.Kill()
-		<-p.discarded
-		return errCrashed
+		return p.crashInWrite()
 	})
 }
 
@@ -51,9 +49,7 @@ func (s *simulation) tearAppend(victim *member) (heal func()) {
 		p.tear.Store(new(func(copied string) error {
 			return s.revertParts(filepath.Join(copied, "log", filepath.Base(last)), before)
 		}))
-		p.endpoint.Kill()
-		<-p.discarded
-		return errCrashed
+		return p.crashInWrite()
 	})
 }
 

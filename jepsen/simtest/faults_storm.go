@@ -54,9 +54,7 @@ func (s *simulation) storm(*member) {
 		f := choose(s.random, mix...)
 		s.trace.printf("%s strikes %s", f.name, victim.id)
 		heals = append(heals, f.begin(s, victim))
-		for _, m := range s.members {
-			s.start(m)
-		}
+		s.startAll()
 	}
 	for _, heal := range slices.Concat(heals, lasting) {
 		heal()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +23,20 @@ type invariants struct {
 	installs map[installation]int
 	// applied has the first entry that any node applied at each index.
 	applied map[uint64]appliedEntry
+	// holders has the nodes that have ever stored each entry.
+	holders map[entryID][]string
+	// votes has the candidate of each granted vote, and terms the latest term in which each node has led or voted.
+	votes map[ballot]string
+	terms map[string]uint64
+	// newest has the newest entry that each node has applied.
+	newest map[string]entryID
+}
+
+type entryID struct{ index, term uint64 }
+
+type ballot struct {
+	voter string
+	term  uint64
 }
 
 type appliedEntry struct {
@@ -30,17 +45,73 @@ type appliedEntry struct {
 }
 
 func newInvariants() invariants {
-	return invariants{leaders: make(map[uint64]string), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry)}
+	return invariants{
+		leaders: make(map[uint64]string), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry),
+		holders: make(map[entryID][]string), votes: make(map[ballot]string), terms: make(map[string]uint64),
+		newest: make(map[string]entryID),
+	}
 }
 
-// applying checks that all nodes apply the same entry at an index.
+// stored records that entries are on a node's disk.
+func (p *process) stored(entries []*raft.Log) {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	for _, entry := range entries {
+		if id := (entryID{entry.Index, entry.Term}); !slices.Contains(known.holders[id], p.id) {
+			known.holders[id] = append(known.holders[id], p.id)
+		}
+	}
+}
+
+// granted checks Raft's two rules for a vote: a voter has one in each term, and gives it only to a candidate
+// whose log is as up to date as its own.
+func (p *process) granted(voter string, request *raft.RequestVoteRequest) {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	vote := ballot{voter, request.Term}
+	// The response may be late, so the voter may have applied entries of later leaders since.
+	applied := known.newest[voter]
+	lacks := request.LastLogTerm < applied.term || request.LastLogTerm == applied.term && request.LastLogIndex < applied.index
+	if lacks && applied.term < request.Term {
+		p.simulation.violated("%s votes in term %d for %s, which lacks the committed entry %d", voter, request.Term, p.id, applied.index)
+	}
+	if first, ok := known.votes[vote]; ok && first != p.id {
+		p.simulation.violated("%s votes twice in term %d: for %s and for %s", vote.voter, vote.term, first, p.id)
+	}
+	known.votes[vote] = p.id
+	known.terms[vote.voter] = max(known.terms[vote.voter], vote.term)
+}
+
+// checkTerm checks that a node has not gone back to an earlier term by restarting.
+func (p *process) checkTerm() {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	if term := p.CurrentTerm(); term < known.terms[p.id] {
+		p.simulation.violated("%s restarts in term %d, but has led or voted in term %d", p.id, term, known.terms[p.id])
+	}
+}
+
+// applying checks that an entry is durable on a quorum, and that all nodes apply the same one at an index.
 func (s *simulation) applying(id string, index, term uint64, data []byte) {
+	if p, ok := s.processes.Load(id); ok {
+		_ = s.writes.pass(write{process: p.(*process), name: stateMachine}) // after a crash, the state no longer matters
+	}
 	s.trace.applied(id, index, term, data)
 	entry := appliedEntry{term, crc32.ChecksumIEEE(data)}
 	s.invariants.mu.Lock()
 	defer s.invariants.mu.Unlock()
+	if index > s.invariants.newest[id].index {
+		s.invariants.newest[id] = entryID{index, term}
+	}
 	if first, ok := s.invariants.applied[index]; !ok {
 		s.invariants.applied[index] = entry
+		// With one member more or fewer, the quorum is no smaller.
+		if holders := s.invariants.holders[entryID{index, term}]; len(holders) <= s.settings.Voters/2 {
+			s.violated("an entry is not durable on a quorum: %s applies index %d of term %d, which only %v have stored", id, index, term, holders)
+		}
 	} else if first != entry {
 		s.violated("the replicas differ: at index %d, %s applies %+v instead of %+v", index, id, entry, first)
 	}
@@ -91,7 +162,9 @@ func (p *process) leads(term uint64) {
 	case p.id:
 	case "":
 		s.invariants.leaders[term] = p.id
+		s.invariants.terms[p.id] = max(s.invariants.terms[p.id], term)
 		s.count("new-leader")
+		go p.publish(takeoverBegun)
 		// A node can lead before its start has returned.
 		if started, _ := s.processes.Load(p.id); started == p {
 			go s.checkReads(p, term)

@@ -30,11 +30,14 @@ type fault struct {
 	mild bool
 	// tolerated faults leave the other nodes able to serve, if no other fault overlaps.
 	tolerated bool
+	// needsJobs faults are left out of a consensus run.
+	needsJobs bool
 }
 
 // generalFaults know nothing of particular bugs.
 var generalFaults = []fault{
 	{name: "crash", begin: (*simulation).crashNode, mild: true, tolerated: true},
+	{name: "host-loss", begin: (*simulation).loseHost, mild: true, tolerated: true},
 	{name: "crash-in-append", begin: (*simulation).crashInAppend, mild: true, tolerated: true},
 	{name: "torn-append", begin: (*simulation).tearAppend, mild: true, tolerated: true},
 	{name: "broken-disk", begin: (*simulation).breakDisk, mild: true, tolerated: true},
@@ -54,13 +57,16 @@ var generalFaults = []fault{
 	{name: "clock-jump", begin: (*simulation).jumpClock},
 	{name: "clock-skew", begin: (*simulation).skewClocks},
 	{name: "slow-goroutines", begin: (*simulation).slowGoroutines},
-	{name: "worker-crash", begin: (*simulation).crashWorker, mild: true},
-	{name: "worker-restart", begin: (*simulation).restartWorker, mild: true},
-	{name: "worker-isolate", begin: (*simulation).isolateWorker, mild: true},
+	{name: "worker-crash", begin: (*simulation).crashWorker, mild: true, needsJobs: true},
+	{name: "worker-restart", begin: (*simulation).restartWorker, mild: true, needsJobs: true},
+	{name: "worker-isolate", begin: (*simulation).isolateWorker, mild: true, needsJobs: true},
 	{name: "replace-member", script: (*simulation).replaceMember},
-	{name: "full-state", script: (*simulation).fillState},
+	{name: "full-state", script: (*simulation).fillState, needsJobs: true},
 	{name: "storm", script: (*simulation).storm},
 }
+
+// swarmFault is only for consensus runs.
+var swarmFault = fault{name: "swarm", script: (*simulation).swarm}
 
 // raftScripts each provoke a known bug of hashicorp/raft.
 var raftScripts = []fault{
@@ -86,9 +92,19 @@ func FaultNames() (general, scripts []string) {
 	return general, scripts
 }
 
+// ConsensusFaultNames returns the names of the faults of a consensus run.
+func ConsensusFaultNames() (names []string) {
+	for _, f := range generalFaults {
+		if !f.needsJobs {
+			names = append(names, f.name)
+		}
+	}
+	return append(names, swarmFault.name)
+}
+
 // selectedFaults has a fault as often as the settings name it.
 func (s *simulation) selectedFaults() (selected []fault) {
-	all := slices.Concat(generalFaults, raftScripts)
+	all := slices.Concat(generalFaults, raftScripts, []fault{swarmFault})
 	for _, name := range s.settings.Faults {
 		i := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
 		if i < 0 {
@@ -233,9 +249,7 @@ func (s *simulation) checkFindings() {
 func (s *simulation) awaitRecovery(after string) (leader *member) {
 	var written uint64
 	recovered := s.await(recoveryLimit, func() bool {
-		for _, m := range s.members {
-			s.start(m)
-		}
+		s.startAll()
 		leader = s.leader()
 		if leader == nil {
 			return false

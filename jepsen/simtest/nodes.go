@@ -23,8 +23,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport"
 )
 
-// voters is the size of the cluster. One more host is free for a node that replaces a member.
-const voters = 3
+// maxNodes allows for five voters, and for a node that replaces one of them.
+const maxNodes = 6
 
 // member is a node across its restarts. Only the goroutine that injects faults uses it.
 type member struct {
@@ -35,6 +35,8 @@ type member struct {
 	dir      string
 	removed  atomic.Bool
 	clock    *clock
+	// reconnect is set while the host is lost.
+	reconnect func()
 	// process is nil while the node is down.
 	*process
 }
@@ -46,6 +48,7 @@ type process struct {
 	id         string
 	endpoint   *simnet.Endpoint
 	log        logStore
+	transport  raftTransport
 	started    time.Time
 	// mayExit is set by a fault that a watchdog should respond to.
 	mayExit atomic.Bool
@@ -61,20 +64,24 @@ type process struct {
 	snapshotRequests atomic.Int32
 	// afterSnapshot, if set, is called between writing a snapshot and compacting the log.
 	afterSnapshot atomic.Pointer[func()]
-	// discarded is closed once the data directory has been copied after a crash.
-	discarded chan struct{}
+	// opened is closed once the start has returned, and discarded once the data directory has been copied
+	// after a crash.
+	opened, discarded chan struct{}
 }
 
 // nodeHost and clientHost return addresses that exist only in the simulated network.
 func nodeHost(i int) netip.Addr   { return netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)}) }
 func clientHost(i int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 2, byte(i + 1)}) }
 
+// hostNumber is the inverse of nodeHost and clientHost.
+func hostNumber(host netip.Addr) int { return int(host.As4()[3]) - 1 }
+
 func addrOf(host netip.Addr) string { return netip.AddrPortFrom(host, simnet.Port).String() }
 
 // bootstrap starts the initial members.
 func (s *simulation) bootstrap() {
 	var founders []node.Peer
-	for range voters {
+	for range s.settings.Voters {
 		m := s.newMember()
 		founders = append(founders, node.Peer{ID: m.id, Addr: addrOf(m.host)})
 	}
@@ -108,9 +115,56 @@ func (s *simulation) startWith(m *member, settings Settings) {
 		return
 	}
 	s.crash(m)
-	p := &process{simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.Attach(m.host), discarded: make(chan struct{})}
-	p.hasSmallQuota = settings.StateQuota < s.settings.StateQuota
-	started, err := node.Start(context.Background(), node.Config{
+	m.reconnectHost()
+	p := &process{
+		simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.Attach(m.host),
+		opened: make(chan struct{}), discarded: make(chan struct{}), hasSmallQuota: settings.StateQuota < s.settings.StateQuota,
+	}
+	m.process = p
+	s.directories.Store(m.dir, p)
+	config := m.config(settings)
+	var err error
+	// A start that crashes in one of its writes returns only after the crash has been completed.
+	s.background.Go(func() {
+		defer close(p.opened)
+		p.Node, err = node.Start(context.Background(), config)
+	})
+	select {
+	case <-p.opened:
+	case <-p.endpoint.Killed():
+	}
+	switch {
+	case p.exited(), err != nil && p.leaving.Load() && errors.Is(err, cluster.ErrRemoved):
+		s.crash(m)
+	case err != nil:
+		s.abort("%s does not start: %v", m.id, err)
+	default:
+		p.started = time.Now()
+		s.processes.Store(m.id, p)
+		p.checkTerm()
+		p.publish(nodeStarted)
+	}
+}
+
+// startAll starts the members that are down.
+func (s *simulation) startAll() {
+	for _, m := range s.members {
+		s.start(m)
+	}
+}
+
+// reconnectHost ends the loss of the member's host.
+func (m *member) reconnectHost() {
+	if m.reconnect != nil {
+		m.reconnect()
+		m.reconnect = nil
+	}
+}
+
+// config returns the configuration of the member's new process.
+func (m *member) config(settings Settings) node.Config {
+	p := m.process
+	return node.Config{
 		ID: m.id, DataDir: m.dir, Socket: p.endpoint, Peers: m.founders, Advertise: addrOf(m.host), CountFromOne: true,
 		Timing:          cluster.Timing{Heartbeat: settings.Heartbeat, Election: settings.Heartbeat, LeaderLease: settings.leaderLease(), Commit: settings.Commit},
 		SnapshotEntries: settings.SnapshotEntries, SnapshotInterval: settings.SnapshotInterval, TrailingLogs: uint64(settings.TrailingLogs),
@@ -121,17 +175,14 @@ func (s *simulation) startWith(m *member, settings Settings) {
 		ClientLimits: transport.Limits{Connections: 200},
 		Logger:       slog.New(nodeLog{p}), Fatal: p.fatal, Clock: m.clock,
 		WrapLogStore: func(store raft.LogStore) raft.LogStore {
-			p.log.LogStore = store
+			p.log.LogStore, p.log.process = store, p
 			return &p.log
 		},
-		WrapTransport: func(t *raft.NetworkTransport) raft.Transport { return raftTransport{t, p} },
-	})
-	if err != nil {
-		s.abort("%s does not start: %v", m.id, err)
+		WrapTransport: func(t *raft.NetworkTransport) raft.Transport {
+			p.transport = raftTransport{t, p}
+			return p.transport
+		},
 	}
-	p.Node, m.process = started, p
-	p.started = time.Now()
-	s.processes.Store(m.id, p)
 }
 
 // crash stops a node without a shutdown. Goroutines cannot be killed, so it disconnects the process
@@ -153,8 +204,12 @@ func (s *simulation) crash(m *member) {
 	}
 	close(p.discarded)
 	s.background.Go(func() {
-		// A process without a network cannot shut down cleanly.
-		_ = p.Close(context.Background())
+		<-p.opened
+		if p.Node != nil {
+			// A process without a network cannot shut down cleanly.
+			_ = p.Close(context.Background())
+		}
+		s.directories.Delete(dir)
 		_ = os.RemoveAll(dir)
 	})
 }
@@ -260,6 +315,7 @@ func (s *simulation) transfer(from, to *member) {
 }
 
 func (p *process) transferTo(id string) {
+	p.publish(transferBegun)
 	err := p.TransferLeadership(context.Background(), id)
 	p.simulation.trace.printf("transfer from %s to %s: %v", p.id, id, err)
 }

@@ -1,15 +1,10 @@
 package simtest
 
 import (
-	"errors"
 	"io"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 )
 
 // kind is the type of a Raft message.
@@ -31,78 +26,12 @@ type message struct {
 	response bool
 	// entries is the number of log entries in an appendEntries request.
 	entries int
+	// resend, if set, delivers the request once more, and discards the response.
+	resend func() error
 }
 
 // replicates reports whether the message carries the leader's log, or acknowledges it.
 func (m message) replicates() bool { return m.kind == appendEntries || m.kind == installSnapshot }
-
-// errLost is what Raft sees of a lost message.
-var errLost = errors.New("the message was lost")
-
-// maxHold is how long Raft waits for a response.
-const maxHold = 10 * time.Second
-
-// interceptors delay and drop single Raft messages. The network cannot, because it sees only TLS.
-type interceptors struct {
-	mu     sync.Mutex
-	active []*func(message) error
-}
-
-// intercept calls f for every message until remove is called. f delays the message by blocking, and
-// drops it by returning an error.
-func (i *interceptors) intercept(f func(message) error) (remove func()) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.active = append(slices.Clone(i.active), &f)
-	return func() {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		i.active = slices.DeleteFunc(slices.Clone(i.active), func(other *func(message) error) bool { return other == &f })
-	}
-}
-
-// drop loses the matching messages until stop is called.
-func (i *interceptors) drop(matches func(message) bool) (stop func()) {
-	return i.intercept(func(m message) error {
-		if !matches(m) {
-			return nil
-		}
-		time.Sleep(simnet.MaxLatency)
-		return errLost
-	})
-}
-
-// hold delays the matching messages until release is called, which may happen more than once.
-func (i *interceptors) hold(matches func(message) bool) (release func()) {
-	released := make(chan struct{})
-	remove := i.intercept(func(m message) error {
-		if !matches(m) {
-			return nil
-		}
-		select {
-		case <-released:
-			return nil
-		case <-time.After(maxHold):
-			return errLost
-		}
-	})
-	return sync.OnceFunc(func() {
-		remove()
-		close(released)
-	})
-}
-
-func (i *interceptors) pass(m message) error {
-	i.mu.Lock()
-	active := i.active
-	i.mu.Unlock()
-	for _, f := range active {
-		if err := (*f)(m); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // raftTransport shows a node's outgoing Raft calls to the interceptors and to the invariants.
 type raftTransport struct {
@@ -131,6 +60,11 @@ func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 	m := message{kind: appendEntries, entries: len(args.Entries)}
 	if args.PrevLogEntry == 0 && m.entries == 0 && args.LeaderCommitIndex == 0 {
 		m.kind = heartbeat
+	}
+	// Raft reuses the request.
+	request := *args
+	m.resend = func() error {
+		return t.NetworkTransport.AppendEntries(id, target, &request, new(raft.AppendEntriesResponse))
 	}
 	t.process.leads(args.Term)
 	return t.call(m, id, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
@@ -163,18 +97,36 @@ func (t raftTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddres
 // RequestVote implements [raft.Transport].
 func (t raftTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	began := time.Now()
-	return t.call(message{kind: vote}, id, func() error {
-		delayed := time.Since(began) > 0
-		err := t.NetworkTransport.RequestVote(id, target, args, resp)
-		// Raft's pooled connections may have broken during a delay.
-		for tries := 0; delayed && err != nil && tries < 3; tries++ {
-			err = t.NetworkTransport.RequestVote(id, target, args, resp)
+	resend := func() error { return t.requestVote(id, target, args, new(raft.RequestVoteResponse)) }
+	return t.call(message{kind: vote, resend: resend}, id, func() error {
+		send := func() error { return t.requestVote(id, target, args, resp) }
+		if time.Since(began) > 0 {
+			return sendLate(send)
 		}
-		return err
+		return send()
 	})
+}
+
+func (t raftTransport) requestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	err := t.NetworkTransport.RequestVote(id, target, args, resp)
+	if err == nil && resp.Granted {
+		t.process.granted(string(id), args)
+	}
+	return err
 }
 
 // TimeoutNow implements [raft.Transport].
 func (t raftTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return t.call(message{kind: timeoutNow}, id, func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
+}
+
+// sendLate sends a request after a delay, during which Raft's pooled connections may have broken.
+func sendLate(send func() error) (err error) {
+	const pooled = 3
+	for range pooled + 1 {
+		if err = send(); err == nil {
+			break
+		}
+	}
+	return err
 }

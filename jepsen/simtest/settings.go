@@ -4,10 +4,17 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
 )
 
 // Settings configure the nodes, the workers and the faults of a run.
 type Settings struct {
+	Voters int
+	// Distances has the added one-way latency between each two hosts of nodes. Clients are beside one of those.
+	Distances [maxNodes][maxNodes]time.Duration
+
 	// Commit is longer than Raft's default, whose idle messages would take most of the CPU time.
 	Heartbeat, Commit time.Duration
 	SnapshotEntries   uint64
@@ -23,6 +30,10 @@ type Settings struct {
 	StepSlots uint64
 	Prefetch  bool
 
+	// WriteInterval is the mean time between two writes of a consensus run, which has LockClients too.
+	WriteInterval time.Duration
+	LockClients   int
+
 	// One in YieldOneIn operations on locks and channels lets other goroutines run first. 0 means none.
 	YieldOneIn uint64
 	// FaultInterval is the mean time from one fault to the next, unless the faults take longer.
@@ -34,7 +45,7 @@ type Settings struct {
 func (o Options) Settings() Settings {
 	general, scripts := FaultNames()
 	s := Settings{
-		Heartbeat: time.Second, Commit: time.Second, SnapshotEntries: 512, SnapshotInterval: 5 * time.Second, TrailingLogs: 64, StateQuota: 1 << 30,
+		Voters: 3, Heartbeat: time.Second, Commit: time.Second, SnapshotEntries: 512, SnapshotInterval: 5 * time.Second, TrailingLogs: 64, StateQuota: 1 << 30,
 		WhenFullAfter: 2 * time.Minute, LogMaxAge: 10 * time.Minute,
 		LeaseTTL: 10 * time.Second, WorkerSlots: 10, StepSlots: 3, Prefetch: true,
 		YieldOneIn: 30, FaultInterval: 30 * time.Second, Faults: general,
@@ -42,8 +53,11 @@ func (o Options) Settings() Settings {
 	if !o.NoScripts {
 		s.Faults = slices.Concat(general, scripts)
 	}
-	if o.DrawSettings {
-		s.draw(rand.New(rand.NewPCG(o.Seed, 100)))
+	switch random := rand.New(rand.NewPCG(o.Seed, 100)); {
+	case o.Consensus:
+		s.drawForConsensus(random)
+	case o.DrawSettings:
+		s.draw(random)
 	}
 	if len(o.Faults) > 0 {
 		s.Faults, s.FaultInterval = o.Faults, 0
@@ -75,6 +89,54 @@ func (s *Settings) draw(random *rand.Rand) {
 	// Storms differ from each other more than other faults do, so most runs have more of them.
 	s.Faults = append(s.Faults, slices.Repeat([]string{"storm"}, len(s.Faults)*random.IntN(4)/4)...)
 	slices.Sort(s.Faults)
+}
+
+// drawForConsensus also draws the size of the cluster and its distances.
+func (s *Settings) drawForConsensus(random *rand.Rand) {
+	s.Faults = ConsensusFaultNames()
+	s.Voters = choose(random, 3, 5)
+	s.drawDistances(random)
+	s.Heartbeat = choose(random, 500*time.Millisecond, time.Second)
+	s.Commit = choose(random, 50*time.Millisecond, 250*time.Millisecond, time.Second)
+	if random.IntN(4) == 0 {
+		defaults := cluster.Defaults().Timing
+		s.Heartbeat, s.Commit = defaults.Heartbeat, defaults.Commit
+	}
+	s.SnapshotEntries = choose[uint64](random, 16, 128, 4096)
+	s.SnapshotInterval = choose(random, time.Second, 5*time.Second)
+	s.LogMaxAge = choose(random, 0, 0, 0, time.Minute)
+	s.WriteInterval = choose(random, 50*time.Millisecond, 200*time.Millisecond, time.Second)
+	s.LockClients = choose(random, 0, len(workerHosts))
+	s.LeaseTTL = choose(random, 3*time.Second, 10*time.Second)
+	s.YieldOneIn = choose[uint64](random, 0, 5, 30, 200)
+	// Four in five faults are swarms.
+	s.Faults = append(s.Faults, slices.Repeat([]string{"swarm"}, 4*len(s.Faults))...)
+}
+
+// maxDistance is the one-way latency between continents.
+const maxDistance = 80 * time.Millisecond
+
+// drawDistances assigns the hosts to sites, and draws the latency between each two sites.
+func (s *Settings) drawDistances(random *rand.Rand) {
+	sites := choose(random, 1, 1, 2, 3, maxNodes)
+	var latency [maxNodes][maxNodes]time.Duration
+	var site [maxNodes]int
+	for i := range maxNodes {
+		site[i] = random.IntN(sites)
+		for j := range i {
+			latency[i][j] = between(random, 0, maxDistance).Round(time.Millisecond)
+			latency[j][i] = latency[i][j]
+		}
+	}
+	for i := range maxNodes {
+		for j := range maxNodes {
+			s.Distances[i][j] = latency[site[i]][site[j]]
+		}
+	}
+}
+
+func (s *Settings) distance(link simnet.Link) time.Duration {
+	return s.Distances[hostNumber(link.From)%maxNodes][hostNumber(link.To)%maxNodes]
 }
 
 func (s Settings) leaderLease() time.Duration { return s.Heartbeat / 2 }

@@ -27,6 +27,9 @@ type Options struct {
 	Seed uint64
 	// Duration is for how much simulated time jobs are submitted and faults injected.
 	Duration time.Duration
+	// Consensus replaces the jobs with plain writes, reads and locks, and injects faults without a pause.
+	// It needs the runtime overlay, because a write that stalls may hold a mutex.
+	Consensus bool
 	// Faults restricts the run to the faults of these names, and shortens the pauses between them.
 	Faults []string
 	// NoScripts omits the faults that were written for a known bug of Raft.
@@ -62,15 +65,17 @@ type simulation struct {
 	Host
 	settings   Settings
 	network    *simnet.Network
-	messages   interceptors
+	messages   interceptors[message]
+	writes     interceptors[write]
+	events     interceptors[event]
 	invariants invariants
 	trace      *trace
 	recorder   *history.Recorder
 	jobs       *ledger
 	workflows  *workflowLoad
 	orders     *orders
-	// processes has the latest *process of each node ID.
-	processes sync.Map
+	// processes has the latest *process of each node ID, and directories that of each data directory.
+	processes, directories sync.Map
 	// ctx is canceled at the first violation, or at the end of the run.
 	ctx        context.Context
 	cancel     context.CancelFunc
@@ -116,7 +121,9 @@ func Run(options Options, host Host) (Result, error) {
 		return Result{}, errors.Join(err, trace.close())
 	}
 	s.network.OnWrite = trace.wrote
+	s.network.Distance = s.settings.distance
 	simhook.Applying = s.applying
+	simhook.Write = s.writeFile
 	simhook.Root = host.DataDir
 	simhook.Hostname = func() (string, error) { return "simulation", nil }
 	s.setSleeps(0)
@@ -146,22 +153,42 @@ func (s *simulation) run() {
 	s.bootstrap()
 	s.operator = workload.NewClient("operator", s.dial(s.network.Attach(operatorHost), impatient...), s.recorder)
 	s.awaitRecovery("the start")
-	s.jobs = newLedger(s)
-	s.workflows = newWorkflowLoad(s)
-	s.orders = newOrders(s.workflows)
 	load, stop := context.WithTimeout(s.ctx, s.Duration)
 	defer stop()
 	var clients sync.WaitGroup
 	defer clients.Wait()
-	s.jobs.start(load, &clients)
 	s.startLeaseClients(load, &clients)
-	s.injectFaults(load)
-	clients.Wait()
-
-	s.jobs.checkEnd()
-	s.workflows.finish()
+	if s.Consensus {
+		s.testConsensus(load, &clients)
+	} else {
+		s.testJobs(load, &clients)
+	}
 	s.must(workload.ReadBack(s.ctx, s.operator, s.recorder.Processes()))
 	s.compareReplicas()
+}
+
+// testJobs runs jobs under faults until ctx is done, and checks their results.
+func (s *simulation) testJobs(ctx context.Context, clients *sync.WaitGroup) {
+	s.jobs = newLedger(s)
+	s.workflows = newWorkflowLoad(s)
+	s.orders = newOrders(s.workflows)
+	s.jobs.start(ctx, clients)
+	s.injectFaults(ctx)
+	clients.Wait()
+	s.jobs.checkEnd()
+	s.workflows.finish()
+}
+
+// testConsensus writes, reads and locks under one fault after another, until ctx is done.
+func (s *simulation) testConsensus(ctx context.Context, clients *sync.WaitGroup) {
+	writes := s.startWritesAndReads(ctx, clients)
+	s.startLockClients(ctx, clients)
+	faults := s.selectedFaults()
+	for ctx.Err() == nil {
+		s.inject(s.awaitRecovery("a pause"), choose(s.random, faults...))
+	}
+	clients.Wait()
+	writes.checkAll()
 }
 
 // reportProgress also saves what a report needs after a panic.
@@ -209,7 +236,7 @@ func (s *simulation) checkHistory() {
 	}
 	s.countHistory(h)
 	// Porcupine's timeout is in simulated time, which does not pass while it searches.
-	verdicts := check.Judge(h, check.Options{Nodes: voters, Complete: true, Porcupine: time.Minute})
+	verdicts := check.Judge(h, check.Options{Nodes: s.settings.Voters, Complete: true, Porcupine: time.Minute})
 	// The model needs the call behind every revision, and the workers' calls are not recorded.
 	verdicts = slices.DeleteFunc(verdicts, func(v check.Verdict) bool { return v.Checker == "model" })
 	s.result.Verdicts = verdicts

@@ -2,6 +2,7 @@ package simtest
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -11,8 +12,7 @@ import (
 // situations has the name of each situation, and what is counted. A run without violations says nothing
 // about a situation that did not occur.
 var situations = [][2]string{
-	{"job", "plain jobs that completed"},
-	{"fault", "faults, where a storm counts as one"},
+	{"fault", "faults, where a storm or a swarm counts as one"},
 	{"recorded-call", "calls that the history's checkers read"},
 	{"unknown-outcome", "recorded writes whose outcome stayed unknown"},
 	{"fenced-write", "writes that were rejected because their lease had a new owner"},
@@ -23,10 +23,15 @@ var situations = [][2]string{
 	{"torn-append", "appends of which a crash left only some parts"},
 	{"watchdog-exit", "leaders that exited because Raft was stuck"},
 	{"clock-alarm", "alarms about a clock that had jumped"},
+	{"log-expired", "compactions that the maximum log age caused"},
+}
+
+// jobSituations do not occur in consensus runs.
+var jobSituations = [][2]string{
+	{"job", "plain jobs that completed"},
 	{"state-full", "calls that a full state rejected"},
 	{"job-expired", "jobs that retention deleted after their period"},
 	{"job-deleted-early", "successful jobs that retention deleted to make room"},
-	{"log-expired", "compactions that the maximum log age caused"},
 	{"step-rerun", "steps of plain jobs that ran again under another lease"},
 	{"workflow-completed", "generated workflows that completed"},
 	{"workflow-failed", "generated workflows that failed"},
@@ -46,10 +51,26 @@ var situations = [][2]string{
 	{"handler-rejects", "continues that an open failure handler prevented"},
 }
 
-// Situations returns every situation with its count.
-func Situations(counts map[string]int) (all coverage.Counts) {
-	for _, s := range situations {
-		situation := coverage.Situation{Name: s[0], Counted: s[1], Flags: "--time 1h --runs 10"}
+// consensusSituations occur only in consensus runs.
+var consensusSituations = [][2]string{
+	{"checked-write", "acknowledged writes that later reads had to see"},
+	{"checked-read", "reads that saw the last acknowledged write"},
+	{"lock", "grants of a lock"},
+	{"crash-in-write", "crashes just before or after a write to a store"},
+	{"stall-in-write", "stalls just before or after a write to a store"},
+	{"held-message", "Raft messages that were held back"},
+	{"duplicate-message", "Raft requests that were sent again later"},
+	{"member-replaced", "members that were replaced during a swarm"},
+}
+
+// Situations returns every situation that can occur with these options, with its count.
+func (o Options) Situations(counts map[string]int) (all coverage.Counts) {
+	own, flags := jobSituations, "--time 1h --runs 10"
+	if o.Consensus {
+		own, flags = consensusSituations, "--consensus --runs 20"
+	}
+	for _, s := range slices.Concat(situations, own) {
+		situation := coverage.Situation{Name: s[0], Counted: s[1], Flags: flags}
 		all = append(all, coverage.Count{Situation: situation, Times: counts[situation.Name]})
 	}
 	return all

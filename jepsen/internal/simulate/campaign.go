@@ -20,6 +20,8 @@ type Campaign struct {
 	Simulator
 	simtest.Options
 	Runs, Parallel int
+	// CPULimit, unless 0, is the CPU time after which no run starts. None starts either once the mutant is caught.
+	CPULimit time.Duration
 	// Keep retains the output of the runs that pass, and FailFast starts no run after a failure.
 	Keep, FailFast bool
 	Out            io.Writer
@@ -34,8 +36,10 @@ type Totals struct {
 	Passed int
 	// Failed has the seeds with a violation, and Inconclusive those without a verdict.
 	Failed, Inconclusive []uint64
-	Simulated            time.Duration
-	Counts               map[string]int
+	Simulated, CPU       time.Duration
+	// CaughtAfter is the CPU time of the finished runs when one first showed the mutant's symptom, or 0.
+	CaughtAfter time.Duration
+	Counts      map[string]int
 }
 
 // Execute builds the simulation and performs the runs. Prepare must have succeeded.
@@ -71,7 +75,10 @@ func (c *Campaign) reportProgress(ctx context.Context) {
 	for began := time.Now(); retry.Sleep(ctx, 30*time.Second); {
 		c.mu.Lock()
 		state := "still building"
-		if c.started > 0 {
+		switch {
+		case c.started > 0 && c.CPULimit > 0:
+			state = fmt.Sprintf("%v of %v of CPU time, %d failed", c.CPU.Round(time.Second), c.CPULimit, len(c.Failed))
+		case c.started > 0:
 			state = fmt.Sprintf("%v of %v simulated, %d failed", c.Simulated.Round(time.Second), time.Duration(c.Runs)*c.Duration, len(c.Failed))
 		}
 		fmt.Fprintf(c.Out, "  after %v: %s\n", time.Since(began).Round(time.Second), state)
@@ -83,6 +90,9 @@ func (c *Campaign) nextSeed() (seed uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.started == c.Runs || c.FailFast && len(c.Failed) > 0 {
+		return 0, false
+	}
+	if c.CPULimit > 0 && (c.CPU >= c.CPULimit || c.CaughtAfter > 0) {
 		return 0, false
 	}
 	c.started++
@@ -114,6 +124,10 @@ func (c *Campaign) runSeed(ctx context.Context, seed uint64) {
 	fmt.Fprintln(c.Out, strings.Join(lines, "\n  "))
 	for name, n := range outcome.Counts {
 		c.Counts[name] += n
+	}
+	c.CPU += outcome.CPU
+	if c.CaughtAfter == 0 && err == nil && outcome.Shows(c.Mutant) {
+		c.CaughtAfter = c.CPU
 	}
 	switch {
 	case err != nil:
@@ -167,6 +181,9 @@ func (c *Campaign) describe(o Outcome, err error) []string {
 // command returns the command that repeats one run.
 func (c *Campaign) command(seed uint64) string {
 	command := fmt.Sprintf("go run ./jepsen simulate --seed %d --time %v", seed, c.Duration)
+	if c.Consensus {
+		command += " --consensus"
+	}
 	if len(c.Faults) > 0 {
 		command += " --nemesis " + strings.Join(c.Faults, ",")
 	}

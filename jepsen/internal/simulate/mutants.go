@@ -17,7 +17,7 @@ type mutant struct {
 	fault, symptom string
 }
 
-const lostWrites = "two leaders|committed entries are lost|has lost writes|replicas differ|not true that"
+const lostWrites = "two leaders|committed entries are lost|has lost writes|replicas differ|not durable on a quorum|misses a write|lacks the committed entry|not true that"
 
 var mutants = []mutant{
 	{
@@ -42,6 +42,14 @@ var mutants = []mutant{
 			File: "cluster/raft_transport.go",
 			Old:  "args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))",
 			New:  `if !removed("commit-index") { args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries))) }`,
+		}},
+	},
+	{
+		name: "unsynced-leader", fault: "slow-disk", symptom: lostWrites,
+		edits: []variant.Edit{{
+			File: "cluster/raft_transport.go",
+			Old:  "if w.log.awaitStored(",
+			New:  `if !removed("unsynced-leader") && w.log.awaitStored(`,
 		}},
 	},
 	{

@@ -33,6 +33,8 @@ type Outcome struct {
 	simtest.Options
 	simtest.Result
 	simtest.Trace
+	// CPU is the CPU time of the run's process.
+	CPU time.Duration
 }
 
 // Run performs one run, in the empty or new directory options.Dir. An error means that there is no verdict.
@@ -42,7 +44,7 @@ func (s *Simulator) Run(ctx context.Context, options simtest.Options, progress f
 		return o, err
 	}
 	outputPath := filepath.Join(o.Dir, outputFile)
-	exit := s.execute(ctx, options, outputPath, progress)
+	exit := s.execute(ctx, &o, outputPath, progress)
 	if ctx.Err() != nil {
 		return o, ctx.Err()
 	}
@@ -89,9 +91,9 @@ var (
 	exhausted = regexp.MustCompile(`out of memory|cannot allocate memory|no space left|too many open files|error: simulation: |^a checker is undecided`)
 )
 
-// execute runs the process. Each line of its output that is a duration reports progress.
-func (s *Simulator) execute(ctx context.Context, options simtest.Options, outputPath string, progress func(time.Duration)) error {
-	encoded, err := json.Marshal(options)
+// execute runs the process. It sets o.CPU. Each line of its output that is a duration reports progress.
+func (s *Simulator) execute(ctx context.Context, o *Outcome, outputPath string, progress func(time.Duration)) error {
+	encoded, err := json.Marshal(o.Options)
 	if err != nil {
 		return err
 	}
@@ -124,6 +126,9 @@ func (s *Simulator) execute(ctx context.Context, options simtest.Options, output
 	}
 	_, _ = io.Copy(output, stdout) // what follows a line that is too long
 	err = cmd.Wait()
+	if state := cmd.ProcessState; state != nil {
+		o.CPU = state.UserTime() + state.SystemTime()
+	}
 	if !watchdog.Stop() {
 		return errors.New("simulated time has stopped, perhaps because a goroutine spins or waits for a sync.Mutex")
 	}
@@ -142,7 +147,7 @@ func (o Outcome) WriteReport(notes ...string) (string, error) {
 		checked := fmt.Sprintf("the nodes, jobs and orders for %v", o.End.Round(time.Second))
 		verdicts = append(verdicts, check.Verdict{Checker: "simulation", Checked: checked, Violations: o.Violations})
 	}
-	situations := simtest.Situations(o.Counts)
+	situations := o.Situations(o.Counts)
 	if len(o.Violations) > 0 {
 		situations = nil // a run that ends early has not counted all of them
 		notes = slices.Concat(notes, []string{"These lines of " + simtest.TraceFile + " lead to the first violation:"}, o.Tail)

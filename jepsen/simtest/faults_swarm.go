@@ -1,0 +1,280 @@
+package simtest
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/simnet"
+)
+
+// A swarm disturbs single messages and writes at random, while faults strike the nodes on events.
+//
+// With every fault at once, the cluster would never get far enough to meet a bug. So each swarm draws a few
+// kinds of faults, with odds of their own, and omits the others (Groce et al., "Swarm Testing", 2012).
+type swarm struct {
+	*simulation
+	// ids are those of the members at the beginning, and focus is the one that is struck most often.
+	ids   []string
+	focus *member
+	// shares has, for each effect, the share of the classes of messages or writes to which it applies.
+	shares map[effect]float64
+	// ends are the events that end a fault, a stall or the delay of a message. They count only at the
+	// affected node, unless endsAnywhere is set.
+	ends         []eventName
+	endsAnywhere bool
+	// over is closed at the end of the swarm, and healing waits for the faults to end then.
+	over    chan struct{}
+	healing sync.WaitGroup
+	// replacement is nil until a step has changed the membership.
+	replacement *replacement
+
+	extentsMu sync.Mutex
+	extents   map[disturbance]extent
+}
+
+// A disturbance is an effect on one class of messages or writes, such as the loss of votes' responses.
+type disturbance struct {
+	effect       effect
+	phase, class string
+}
+
+// extent says how often a disturbance strikes, and at which node. An empty node stands for all.
+type extent struct {
+	odds float64
+	node string
+}
+
+type effect string
+
+const (
+	duplication effect = "a duplicate of"
+	delay       effect = "a delay of"
+	loss        effect = "the loss of"
+	stall       effect = "a stall"
+	crash       effect = "a crash"
+)
+
+const (
+	swarmSteps = 50
+	// maxStall keeps several stalls of one write below the limit of the log_append watchdog.
+	maxStall = 2 * time.Second
+)
+
+// frequency says about how much more often a node makes a write than it votes. Every start stores the term.
+var frequency = map[string]float64{logAppend: 20, stateMachine: 20, "applied.json": 10, "CurrentTerm": 4}
+
+// faults returns those that a swarm chooses from. The first four cause elections.
+func (w *swarm) faults() []fault {
+	return []fault{
+		{name: "campaign", begin: func(_ *simulation, victim *member) func() { return w.campaign(victim) }},
+		{name: "split-vote", begin: func(_ *simulation, victim *member) func() {
+			w.campaign(w.others(victim)[0])
+			return w.campaign(victim)
+		}},
+		{name: "isolate", begin: (*simulation).isolate},
+		{name: "transfer", begin: (*simulation).beginTransfer},
+		{name: "one-way", begin: (*simulation).cutOneWay},
+		{name: "bridge", begin: (*simulation).cutOneLink},
+		{name: "blocked-messages", begin: (*simulation).blockMessages},
+		{name: "slow-network", begin: (*simulation).slowNetwork},
+		{name: "crash", begin: (*simulation).crashNode},
+		{name: "host-loss", begin: (*simulation).loseHost},
+		{name: "broken-disk", begin: (*simulation).breakDisk},
+		{name: "torn-append", begin: (*simulation).tearAppend},
+		{name: "writes", begin: (*simulation).beginWrites},
+		{name: "slow-snapshot", begin: (*simulation).beginSnapshot},
+		{name: "membership", begin: func(_ *simulation, victim *member) func() { return w.changeMembership(victim) }},
+	}
+}
+
+func (s *simulation) swarm(*member) {
+	w := &swarm{
+		simulation: s, focus: choose(s.random, s.members...),
+		shares: map[effect]float64{
+			duplication: choose(s.random, 0, 0.3, 1), delay: choose(s.random, 0, 0.3, 1, 1), loss: choose(s.random, 0, 0.3, 0.6),
+			stall: choose(s.random, 0, 0.3), crash: choose(s.random, 0, 0.2, 0.5),
+		},
+		ends: sample(s.random, eventNames, choose(s.random, 1, 3, len(eventNames))), endsAnywhere: s.random.IntN(5) == 0,
+		over: make(chan struct{}), extents: make(map[disturbance]extent),
+	}
+	for _, m := range s.members {
+		w.ids = append(w.ids, m.id)
+	}
+	stopMessages, stopWrites := s.messages.intercept(w.disturbMessage), s.writes.intercept(w.disturbWrite)
+	end := sync.OnceFunc(func() {
+		stopMessages()
+		stopWrites()
+		close(w.over)
+		w.healing.Wait()
+	})
+	defer end()
+	w.strikeNodes()
+	end()
+	if w.replacement != nil {
+		w.finishReplacement()
+	}
+	s.rotateLeadership()
+}
+
+// strikeNodes injects one fault after another, each on an event or after a random time.
+func (w *swarm) strikeNodes() {
+	all, heartbeat := w.faults(), w.settings.Heartbeat
+	// Most bugs need elections.
+	mix := append(sample(w.random, all, w.random.IntN(4)), choose(w.random, all[:4]...), choose(w.random, all[:4]...))
+	triggers := sample(w.random, eventNames, w.random.IntN(3))
+	pace := choose(w.random, heartbeat/10, heartbeat/3, heartbeat, 3*heartbeat)
+	restartOneIn := choose(w.random, 1, 1, 3)
+	if restartOneIn == 1 {
+		triggers = append(triggers, nodeCrashed)
+	}
+	w.trace.printf("faults begin when %q and end when %q; the focus is %s", triggers, w.ends, w.focus.id)
+	for range swarmSteps {
+		trigger := w.awaitEvent(func(e event) bool { return slices.Contains(triggers, e.name) }, between(w.random, 0, pace), w.ctx.Done())
+		f, victim := choose(w.random, mix...), w.victim(trigger)
+		w.trace.printf("%s strikes %s", f.name, victim.id)
+		heal := f.begin(w.simulation, victim)
+		w.healing.Go(func() {
+			w.awaitEnd(victim.id, 4*heartbeat)
+			heal()
+		})
+		if w.random.IntN(restartOneIn) == 0 {
+			w.startAll()
+		}
+	}
+}
+
+// victim draws the node of an event, the focus, the leader or any node.
+func (w *swarm) victim(trigger event) *member {
+	anyNode := choose(w.random, w.members...)
+	i := slices.IndexFunc(w.members, func(m *member) bool { return m.id == trigger.node })
+	if i >= 0 {
+		return choose(w.random, w.members[i], anyNode)
+	}
+	return choose(w.random, w.focus, cmp.Or(w.leader(), anyNode), anyNode)
+}
+
+// awaitEnd waits until shortly after one of the swarm's events, or for a random time up to limit.
+func (w *swarm) awaitEnd(node string, limit time.Duration) {
+	ends := func(e event) bool { return slices.Contains(w.ends, e.name) && (w.endsAnywhere || e.node == node) }
+	w.awaitEvent(ends, rand.N(limit), w.over)
+	time.Sleep(rand.N(2 * simnet.MaxLatency))
+}
+
+// holdFor holds a message until an event. If its recipient is down by then, the message outlasts the restart.
+func (w *swarm) holdFor(recipient string) {
+	limit := 4 * w.settings.Heartbeat
+	w.awaitEnd(recipient, limit)
+	if p, ok := w.processes.Load(recipient); ok && p.(*process).exited() {
+		w.awaitEvent(func(e event) bool { return e == event{nodeStarted, recipient} }, limit, w.over)
+	}
+}
+
+// strikes draws whether a disturbance happens this time, to a message or write of these nodes.
+func (w *swarm) strikes(d disturbance, nodes ...string) bool {
+	w.extentsMu.Lock()
+	defer w.extentsMu.Unlock()
+	e, ok := w.extents[d]
+	if !ok {
+		e = w.drawExtent(d)
+		w.extents[d] = e
+	}
+	return (e.node == "" || slices.Contains(nodes, e.node)) && rand.Float64() < e.odds
+}
+
+// drawExtent is called when a class first occurs, so a new kind of write needs no change here.
+func (w *swarm) drawExtent(d disturbance) (e extent) {
+	if rand.Float64() >= w.shares[d.effect] {
+		return e
+	}
+	e.odds = oneOf(0.1, 0.3, 0.6)
+	// The others make progress if only one node is disturbed, even always.
+	if rand.IntN(2) == 0 {
+		e = extent{node: oneOf(w.ids...), odds: oneOf(0.3, 0.6, 0.9)}
+	}
+	// A node that crashes in most of its frequent writes would never get to the rare ones.
+	if d.effect == crash {
+		e.odds /= cmp.Or(frequency[d.class], 1)
+	}
+	w.trace.printf("the odds are %.3f at %s for %s %s %s", e.odds, cmp.Or(e.node, "every node"), d.effect, d.phase, d.class)
+	return e
+}
+
+// disturbMessage may duplicate, delay or lose a message.
+func (w *swarm) disturbMessage(m message) error {
+	recipient, phase := m.to, "the request of"
+	if m.response {
+		recipient, phase = m.from, "the response to"
+	}
+	strikes := func(e effect) bool { return w.strikes(disturbance{e, phase, string(m.kind)}, m.from, m.to) }
+	if !m.response && m.resend != nil && strikes(duplication) {
+		w.count("duplicate-message")
+		go func() {
+			w.holdFor(recipient)
+			_ = sendLate(m.resend) // a duplicate may be lost
+		}()
+	}
+	if strikes(delay) {
+		w.count("held-message")
+		w.holdFor(recipient)
+	}
+	if strikes(loss) {
+		time.Sleep(simnet.MaxLatency)
+		return errLost
+	}
+	return nil
+}
+
+// disturbWrite may stall a write, or crash its node.
+func (w *swarm) disturbWrite(write write) error {
+	if write.exited() {
+		return nil
+	}
+	phase := "before"
+	if write.done {
+		phase = "after"
+	}
+	strikes := func(e effect) bool { return w.strikes(disturbance{e, phase, write.name}, write.id) }
+	if strikes(stall) {
+		w.count("stall-in-write")
+		w.awaitEnd(write.id, maxStall)
+	}
+	if strikes(crash) {
+		w.count("crash-in-write")
+		w.trace.printf("%s crashes %s the write of %s", write.id, phase, write.name)
+		return write.crashInWrite()
+	}
+	return nil
+}
+
+// campaign delivers the request of a leadership transfer that was given up long ago. The victim starts an
+// election at once, whatever its log holds.
+func (w *swarm) campaign(victim *member) (heal func()) {
+	sender := w.others(victim)[0]
+	// No leader has ever transferred to a node that is still joining.
+	if !sender.running() || w.replacement != nil && w.replacement.added == victim {
+		return nothing
+	}
+	transport, target := sender.transport.NetworkTransport, raft.ServerAddress(fmt.Sprint(victim.id, "@", addrOf(victim.host)))
+	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	w.background.Go(func() {
+		_ = transport.TimeoutNow(raft.ServerID(victim.id), target, request, new(raft.TimeoutNowResponse)) // other faults may prevent it
+	})
+	return nothing
+}
+
+// sample draws n different items.
+func sample[T any](random *rand.Rand, items []T, n int) (drawn []T) {
+	for _, i := range random.Perm(len(items))[:n] {
+		drawn = append(drawn, items[i])
+	}
+	return drawn
+}
+
+// oneOf is like choose, for other goroutines than the one that injects faults.
+func oneOf[T any](items ...T) T { return items[rand.IntN(len(items))] }
