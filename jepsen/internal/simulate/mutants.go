@@ -19,7 +19,9 @@ type mutant struct {
 
 const lostWrites = "two leaders|committed entries are lost|has lost writes|replicas differ|not durable on a quorum|misses a write|lacks the committed entry|not true that"
 
-var mutants = []mutant{
+var mutants = slices.Concat(workaroundMutants, publishedMutants)
+
+var workaroundMutants = []mutant{
 	{
 		name: "raft-695", fault: "late-votes", symptom: "two leaders",
 		edits: []variant.Edit{{

@@ -19,7 +19,7 @@ func TestRun_ScriptsCatchMutants(t *testing.T) {
 	if err := s.Build(t.Context(), t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range mutants {
+	for _, m := range workaroundMutants {
 		t.Run(m.name, func(t *testing.T) {
 			s.Mutant = m.name
 			options := simtest.Options{Seed: rand.Uint64N(1e9), Duration: 30 * time.Minute, Faults: []string{m.fault}, Dir: t.TempDir()}
