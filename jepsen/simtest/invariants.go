@@ -21,6 +21,8 @@ type invariants struct {
 	// leaders has the node that replicated in each term.
 	leaders  map[uint64]string
 	installs map[installation]int
+	// latestTerm is the highest term that has had a leader.
+	latestTerm uint64
 	// applied has the first entry that any node applied at each index.
 	applied map[uint64]appliedEntry
 	// holders has the nodes that have ever stored each entry.
@@ -29,10 +31,16 @@ type invariants struct {
 	votes map[ballot]string
 	terms map[string]uint64
 	// newest has the newest entry that each node has applied.
-	newest map[string]entryID
+	newest map[string]application
 }
 
 type entryID struct{ index, term uint64 }
+
+// application is an entry that a node has applied, and the latest term that had a leader at that time.
+type application struct {
+	entryID
+	latestTerm uint64
+}
 
 type ballot struct {
 	voter string
@@ -48,7 +56,7 @@ func newInvariants() invariants {
 	return invariants{
 		leaders: make(map[uint64]string), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry),
 		holders: make(map[entryID][]string), votes: make(map[ballot]string), terms: make(map[string]uint64),
-		newest: make(map[string]entryID),
+		newest: make(map[string]application),
 	}
 }
 
@@ -71,10 +79,10 @@ func (p *process) granted(voter string, request *raft.RequestVoteRequest) {
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	vote := ballot{voter, request.Term}
-	// The response may be late, so the voter may have applied entries of later leaders since.
 	applied := known.newest[voter]
 	lacks := request.LastLogTerm < applied.term || request.LastLogTerm == applied.term && request.LastLogIndex < applied.index
-	if lacks && applied.term < request.Term {
+	// The response may be late, so the voter may have got the entry from a later leader after its vote.
+	if lacks && applied.latestTerm < request.Term {
 		p.simulation.violated("%s votes in term %d for %s, which lacks the committed entry %d", voter, request.Term, p.id, applied.index)
 	}
 	if first, ok := known.votes[vote]; ok && first != p.id {
@@ -104,7 +112,7 @@ func (s *simulation) applying(id string, index, term uint64, data []byte) {
 	s.invariants.mu.Lock()
 	defer s.invariants.mu.Unlock()
 	if index > s.invariants.newest[id].index {
-		s.invariants.newest[id] = entryID{index, term}
+		s.invariants.newest[id] = application{entryID{index, term}, s.invariants.latestTerm}
 	}
 	if first, ok := s.invariants.applied[index]; !ok {
 		s.invariants.applied[index] = entry
@@ -163,6 +171,7 @@ func (p *process) leads(term uint64) {
 	case "":
 		s.invariants.leaders[term] = p.id
 		s.invariants.terms[p.id] = max(s.invariants.terms[p.id], term)
+		s.invariants.latestTerm = max(s.invariants.latestTerm, term)
 		s.count("new-leader")
 		go p.publish(takeoverBegun)
 		// A node can lead before its start has returned.

@@ -2,6 +2,8 @@ package simulate
 
 import "github.com/holdfast-registry/holdfast/jepsen/variant"
 
+const staleReads = "misses a write"
+
 // publishedMutants each add a bug that is modeled on a published bug of another Raft store.
 var publishedMutants = []mutant{
 	// etcd issue 22442. When the log is opened, the truncated entries at the end of a segment override
@@ -9,7 +11,7 @@ var publishedMutants = []mutant{
 	// that entry overwritten, and restarts before a snapshot covers it. The node then applies the
 	// discarded write, and the replicas differ.
 	{
-		name: "resurrected-entry",
+		name: "resurrected-entry", symptom: lostWrites,
 		edits: []variant.Edit{
 			{File: "cluster/wal/segment.go", Old: "\tdoubtful []byte\n", New: "\tdoubtful []byte\n\treplayed uint64\n"},
 			{
@@ -38,7 +40,7 @@ var publishedMutants = []mutant{
 	// as it is at startup. Two nodes campaign in one term. The third votes for one of them, restarts
 	// before it gets an entry, and grants the other's late request too. The term has two leaders.
 	{
-		name: "forgotten-vote",
+		name: "forgotten-vote", symptom: "votes twice|two leaders",
 		edits: []variant.Edit{{
 			File: "cluster/disk_fail_stop.go",
 			Old:  "return w.write(func() error { return w.StableStore.SetUint64(key, value) })",
@@ -56,7 +58,7 @@ var publishedMutants = []mutant{
 	// and before it has emptied its log. After every restart, its first append would leave a gap, and
 	// the node stops.
 	{
-		name: "log-behind-snapshot",
+		name: "log-behind-snapshot", symptom: "cannot append entry",
 		edits: []variant.Edit{{
 			File: "cluster/startup_check.go",
 			Old:  "if last < base.Index {",
@@ -68,7 +70,7 @@ var publishedMutants = []mutant{
 	// result the old leader does not hear, and acknowledge a write. A read that reaches the old leader
 	// after that write, and before the response, is stale.
 	{
-		name: "late-read-confirmation",
+		name: "late-read-confirmation", symptom: staleReads,
 		edits: []variant.Edit{{
 			File: "cluster/internal/readindex/readindex.go",
 			Old:  "v.confirmed = max(v.confirmed, number)",
@@ -81,7 +83,7 @@ var publishedMutants = []mutant{
 	// has not heard of the old leader's last commit. A read that arrives before the winner's first entry
 	// commits misses acknowledged writes.
 	{
-		name: "read-before-takeover",
+		name: "read-before-takeover", symptom: staleReads,
 		edits: []variant.Edit{
 			{
 				File: "cluster/node.go",
@@ -123,7 +125,7 @@ var publishedMutants = []mutant{
 	// one does not. Three of four voters are up and connected, but elect nobody until the old leader
 	// returns.
 	{
-		name: "unaware-voter",
+		name: "unaware-voter", symptom: "no write succeeds",
 		edits: []variant.Edit{{
 			File: "cluster/vote_restriction.go",
 			Old:  "rejectVote(request any) (answer any, refused bool) {",
