@@ -47,7 +47,8 @@ func (n *Node) close(ctx context.Context) error {
 	n.public.Health.Shutdown()
 	n.handOver(ctx)
 	n.drain(ctx, grace)
-	stopped := n.stopRaft(raftLimit)
+	raftEnded := make(chan struct{})
+	stopped := n.stopRaft(raftLimit, raftEnded)
 	if n.http != nil {
 		httpCtx, cancel := context.WithTimeout(ctx, failedStopLimit)
 		defer cancel()
@@ -61,7 +62,24 @@ func (n *Node) close(ctx context.Context) error {
 		// The hung append would also block closing the storage.
 		return err
 	}
-	return errors.Join(err, n.storage.Close())
+	return errors.Join(err, n.closeStorageAfter(raftEnded))
+}
+
+// closeStorageAfter leaves the files open for as long as Raft runs, because Raft panics if it cannot read
+// its log. The open files also keep another node from starting in the same data directory.
+func (n *Node) closeStorageAfter(raftEnded <-chan struct{}) error {
+	select {
+	case <-raftEnded:
+		return n.storage.Close()
+	default:
+	}
+	go func() {
+		<-raftEnded
+		if err := n.storage.Close(); err != nil {
+			n.logger.Warn("failed to close the data directory", "error", err)
+		}
+	}()
+	return nil
 }
 
 // handOver transfers leadership. If that fails, Close proceeds and the others hold an election.
@@ -92,10 +110,14 @@ func (n *Node) drain(ctx context.Context, grace time.Duration) {
 	drained.Wait()
 }
 
-// stopRaft returns an error if raft does not stop in time.
-func (n *Node) stopRaft(limit time.Duration) error {
+// stopRaft waits for Raft up to limit, and closes ended once Raft has stopped, which may be later.
+func (n *Node) stopRaft(limit time.Duration, ended chan<- struct{}) error {
 	stopped := make(chan error, 1)
-	go func() { stopped <- n.Node.Close() }()
+	go func() {
+		err := n.Node.Close()
+		close(ended)
+		stopped <- err
+	}()
 	select {
 	case err := <-stopped:
 		return err
@@ -104,7 +126,7 @@ func (n *Node) stopRaft(limit time.Duration) error {
 	if n.Writes() {
 		return fmt.Errorf("node %s: raft did not stop within %v; its log store is hung", n.config.ID, limit)
 	}
-	// Raft is syncing or reading a large snapshot.
+	// Raft is syncing or reading a large snapshot, or applying a long backlog.
 	n.logger.Warn("raft did not stop in time; any partial snapshot will be removed at the next start", "limit", limit)
 	return nil
 }

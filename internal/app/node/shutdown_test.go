@@ -450,6 +450,64 @@ func TestANodeWhoseDiskHangsCanBeStopped(t *testing.T) {
 	c.Nodes[0] = nil
 }
 
+// slowReads blocks the first read after an append until release is closed.
+type slowReads struct {
+	raft.LogStore
+	appended         atomic.Bool
+	blocked, release chan struct{}
+	results          chan error
+}
+
+func (s *slowReads) StoreLogs(logs []*raft.Log) error {
+	s.appended.Store(true)
+	return s.LogStore.StoreLogs(logs)
+}
+
+func (s *slowReads) GetLog(index uint64, log *raft.Log) error {
+	if !s.appended.CompareAndSwap(true, false) {
+		return s.LogStore.GetLog(index, log)
+	}
+	s.blocked <- struct{}{}
+	<-s.release
+	err := s.LogStore.GetLog(index, log)
+	s.results <- err
+	return err
+}
+
+// A restarted node reads its old entries after the first append of its term, to apply them.
+func TestClose_LeavesTheLogOpenUntilRaftHasStopped(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	reads := &slowReads{blocked: make(chan struct{}, 1), release: make(chan struct{}), results: make(chan error, 1)}
+	restarted := false
+	c := nodetest.Start(t, 1, func(config *node.Config) {
+		if restarted {
+			config.WrapLogStore = func(inner raft.LogStore) raft.LogStore {
+				reads.LogStore = inner
+				return reads
+			}
+		}
+	})
+	c.AwaitLeader()
+	c.Stop(0)
+	restarted = true
+	c.StartNode(0, c.Dir(0))
+	<-reads.blocked
+
+	c.Stop(0)
+	close(reads.release)
+	if err := <-reads.results; err != nil {
+		t.Fatalf("Raft's read after Close failed: %v", err)
+	}
+	nodetest.Eventually(t, "the data directory is closed", func() error {
+		storage, err := cluster.OpenStorage(c.Dir(0), c.Peers[0].ID)
+		if err != nil {
+			return err
+		}
+		return storage.Close()
+	})
+}
+
 // TestANodeWhoseDiskIsFullEnds has an append of the leader fail: it must not
 // stay in the cluster and be elected again and again.
 // Covers G12.
