@@ -30,6 +30,11 @@ func TestOverlay_LoopThatNeverBlocks(t *testing.T) {
 		t.Errorf("a loop that waits for another goroutine must be preempted, got %v:\n%s", err, output)
 	}
 
+	output, err = run("TestWaitForSleeper")
+	if err != nil || !strings.Contains(output, "--- PASS") {
+		t.Errorf("a loop must outlast a sleep that the simulation has injected, got %v:\n%s", err, output)
+	}
+
 	output, err = run("TestWaitForClock")
 	for _, want := range []string{"fatal error: simulation: the clock has stopped", "spin.spinUntil", "spin.closeAfterSleep"} {
 		if !strings.Contains(output, want) {

@@ -38,6 +38,20 @@ func TestWaitForGoroutine(t *testing.T) {
 	})
 }
 
+func TestWaitForSleeper(t *testing.T) {
+	simulate(t, func() {
+		done, signal := make(chan struct{}), make(chan struct{}, 1)
+		go func() {
+			signal <- struct{}{}
+			close(done)
+		}()
+		runtime.SetSimulationYields(0, 1, uint64(time.Second))
+		synctest.Wait()
+		runtime.SetSimulationYields(0, 0, 0)
+		spinUntil(done)
+	})
+}
+
 func closeAfterSleep(done chan<- struct{}) {
 	time.Sleep(time.Second)
 	close(done)
