@@ -71,7 +71,7 @@ Exit codes:
 	flags.BoolVar(&f.FailFast, "fail-fast", false, "start no further run after one has failed")
 	flags.StringSliceVar(&f.Faults, "nemesis", nil, "inject only the faults of these comma-separated `names`, with fixed settings")
 	flags.BoolVar(&f.NoScripts, "no-scripts", false, "omit the faults that are scripted for Raft's known bugs")
-	flags.StringVar(&f.Mutant, "mutant", "", "remove the workaround for the Raft bug of this `name`")
+	flags.StringVar(&f.Mutant, "mutant", "", "build the nodes with the Raft bug of this `name`")
 	flags.StringSliceVar(&f.required, "require", nil, "comma-separated `names` of situations that the runs must reach, or the command exits with 2")
 	flags.BoolVar(&f.Unrepeatable, "unrepeatable", false, "run on Go's own runtime, with any toolchain and without a hash")
 	flags.StringVar(&f.Dir, "dir", "", "empty or new `directory` for the output of all runs (default a temporary one, for failed runs only)")
@@ -115,7 +115,7 @@ func simulationChoices() string {
 	list("Faults of --consensus:", simtest.ConsensusFaultNames())
 	list("Mutants:", simulate.MutantNames())
 	fmt.Fprintln(&b, "Situations:")
-	usual := simtest.Options{}.Situations(nil)
+	usual := simtest.Situations(nil)
 	for _, s := range usual {
 		fmt.Fprintf(&b, "  %-19s %s\n", s.Name, s.Counted)
 	}

@@ -202,18 +202,21 @@ func (s *simulation) makeLeader(m *member) {
 	})
 }
 
-// maxSleep is the longest that a goroutine sleeps at one lock or channel.
-const maxSleep = 100 * time.Millisecond
+// sleeps make a goroutine sleep for up to limit at one in oneIn locks and channels. The zero value means never.
+type sleeps struct {
+	oneIn uint64
+	limit time.Duration
+}
 
 // slowGoroutines lets messages and timers arrive between two steps of a goroutine, as on a busy machine.
 func (s *simulation) slowGoroutines(*member) (heal func()) {
-	s.setSleeps(choose[uint64](s.random, 30, 100, 1000))
-	return func() { s.setSleeps(0) }
+	s.setSleeps(sleeps{choose[uint64](s.random, 30, 100, 1000), 100 * time.Millisecond})
+	return func() { s.setSleeps(sleeps{}) }
 }
 
-func (s *simulation) setSleeps(oneIn uint64) {
-	s.sleepOneIn = oneIn
-	s.SetYields(s.settings.YieldOneIn, oneIn, uint64(maxSleep))
+func (s *simulation) setSleeps(to sleeps) {
+	s.sleeps = to
+	s.SetYields(s.settings.YieldOneIn, to.oneIn, uint64(to.limit))
 }
 
 func (s *simulation) moveLeadership(victim *member) (heal func()) {

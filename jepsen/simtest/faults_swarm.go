@@ -16,7 +16,7 @@ import (
 // A swarm disturbs single messages and writes at random, while faults strike the nodes on events.
 //
 // With every fault at once, the cluster would never get far enough to meet a bug. So each swarm draws a few
-// kinds of faults, with odds of their own, and omits the others (Groce et al., "Swarm Testing", 2012).
+// kinds of faults, with odds of their own, and omits the others (swarm testing).
 type swarm struct {
 	*simulation
 	// ids are those of the members at the beginning, and focus is the one that is struck most often.
@@ -38,36 +38,7 @@ type swarm struct {
 	extents   map[disturbance]extent
 }
 
-// A disturbance is an effect on one class of messages or writes, such as the loss of votes' responses.
-type disturbance struct {
-	effect       effect
-	phase, class string
-}
-
-// extent says how often a disturbance strikes, and at which node. An empty node stands for all.
-type extent struct {
-	odds float64
-	node string
-}
-
-type effect string
-
-const (
-	duplication effect = "a duplicate of"
-	delay       effect = "a delay of"
-	loss        effect = "the loss of"
-	stall       effect = "a stall"
-	crash       effect = "a crash"
-)
-
-const (
-	swarmSteps = 50
-	// maxStall keeps several stalls of one write below the limit of the log_append watchdog.
-	maxStall = 2 * time.Second
-)
-
-// frequency says about how much more often a node makes a write than it votes. Every start stores the term.
-var frequency = map[string]float64{logAppend: 20, stateMachine: 20, "applied.json": 10, "CurrentTerm": 4}
+const swarmSteps = 50
 
 // faults returns those that a swarm chooses from. The first four cause elections.
 func (w *swarm) faults() []fault {
@@ -100,14 +71,16 @@ func (s *simulation) swarm(*member) {
 			duplication: choose(s.random, 0, 0.3, 1), delay: choose(s.random, 0, 0.3, 1, 1), loss: choose(s.random, 0, 0.3, 0.6),
 			stall: choose(s.random, 0, 0.3), crash: choose(s.random, 0, 0.2, 0.5),
 		},
-		ends: sample(s.random, eventNames, choose(s.random, 1, 3, len(eventNames))), endsAnywhere: s.random.IntN(5) == 0,
+		ends: drawEvents(s.random), endsAnywhere: s.random.IntN(5) == 0,
 		over: make(chan struct{}), extents: make(map[disturbance]extent),
 	}
 	for _, m := range s.members {
 		w.ids = append(w.ids, m.id)
 	}
 	stopMessages, stopWrites := s.messages.intercept(w.disturbMessage), s.writes.intercept(w.disturbWrite)
+	stopSleeps := choose(s.random, func() func() { return nothing }, w.slowAllGoroutines, w.pauseGoroutinesOnEvents)()
 	end := sync.OnceFunc(func() {
+		stopSleeps()
 		stopMessages()
 		stopWrites()
 		close(w.over)
@@ -166,90 +139,28 @@ func (w *swarm) awaitEnd(node string, limit time.Duration) {
 	time.Sleep(rand.N(2 * simnet.MaxLatency))
 }
 
-// holdFor holds a message until an event. If its recipient is down by then, the message outlasts the restart.
-func (w *swarm) holdFor(recipient string) {
-	limit := 4 * w.settings.Heartbeat
-	w.awaitEnd(recipient, limit)
-	if p, ok := w.processes.Load(recipient); ok && p.(*process).exited() {
-		w.awaitEvent(func(e event) bool { return e == event{nodeStarted, recipient} }, limit, w.over)
-	}
+// slowAllGoroutines makes its longer sleeps rarer, so that the cluster still makes progress.
+func (w *swarm) slowAllGoroutines() (stop func()) {
+	w.setSleeps(choose(w.random, sleeps{30, 100 * time.Millisecond}, sleeps{200, maxStall}))
+	return func() { w.setSleeps(sleeps{}) }
 }
 
-// strikes draws whether a disturbance happens this time, to a message or write of these nodes.
-func (w *swarm) strikes(d disturbance, nodes ...string) bool {
-	w.extentsMu.Lock()
-	defer w.extentsMu.Unlock()
-	e, ok := w.extents[d]
-	if !ok {
-		e = w.drawExtent(d)
-		w.extents[d] = e
-	}
-	return (e.node == "" || slices.Contains(nodes, e.node)) && rand.Float64() < e.odds
-}
-
-// drawExtent is called when a class first occurs, so a new kind of write needs no change here.
-func (w *swarm) drawExtent(d disturbance) (e extent) {
-	if rand.Float64() >= w.shares[d.effect] {
-		return e
-	}
-	e.odds = oneOf(0.1, 0.3, 0.6)
-	// The others make progress if only one node is disturbed, even always.
-	if rand.IntN(2) == 0 {
-		e = extent{node: oneOf(w.ids...), odds: oneOf(0.3, 0.6, 0.9)}
-	}
-	// A node that crashes in most of its frequent writes would never get to the rare ones.
-	if d.effect == crash {
-		e.odds /= cmp.Or(frequency[d.class], 1)
-	}
-	w.trace.printf("the odds are %.3f at %s for %s %s %s", e.odds, cmp.Or(e.node, "every node"), d.effect, d.phase, d.class)
-	return e
-}
-
-// disturbMessage may duplicate, delay or lose a message.
-func (w *swarm) disturbMessage(m message) error {
-	recipient, phase := m.to, "the request of"
-	if m.response {
-		recipient, phase = m.from, "the response to"
-	}
-	strikes := func(e effect) bool { return w.strikes(disturbance{e, phase, string(m.kind)}, m.from, m.to) }
-	if !m.response && m.resend != nil && strikes(duplication) {
-		w.count("duplicate-message")
-		go func() {
-			w.holdFor(recipient)
-			_ = sendLate(m.resend) // a duplicate may be lost
-		}()
-	}
-	if strikes(delay) {
-		w.count("held-message")
-		w.holdFor(recipient)
-	}
-	if strikes(loss) {
-		time.Sleep(simnet.MaxLatency)
-		return errLost
-	}
-	return nil
-}
-
-// disturbWrite may stall a write, or crash its node.
-func (w *swarm) disturbWrite(write write) error {
-	if write.exited() {
+// pauseGoroutinesOnEvents pauses some of the goroutines that run at the instant of an event. All others keep
+// their speed, so a whole election or commit can pass between two steps of a paused one.
+func (w *swarm) pauseGoroutinesOnEvents() (stop func()) {
+	triggers, oneIn := drawEvents(w.random), choose[uint64](w.random, 5, 15)
+	w.trace.printf("goroutines pause when %q", triggers)
+	return w.events.intercept(func(e event) error {
+		if slices.Contains(triggers, e.name) {
+			time.AfterFunc(time.Nanosecond, func() { w.setSleeps(w.sleeps) })
+			w.SetYields(w.settings.YieldOneIn, oneIn, uint64(maxStall))
+		}
 		return nil
-	}
-	phase := "before"
-	if write.done {
-		phase = "after"
-	}
-	strikes := func(e effect) bool { return w.strikes(disturbance{e, phase, write.name}, write.id) }
-	if strikes(stall) {
-		w.count("stall-in-write")
-		w.awaitEnd(write.id, maxStall)
-	}
-	if strikes(crash) {
-		w.count("crash-in-write")
-		w.trace.printf("%s crashes %s the write of %s", write.id, phase, write.name)
-		return write.crashInWrite()
-	}
-	return nil
+	})
+}
+
+func drawEvents(random *rand.Rand) []eventName {
+	return sample(random, eventNames, choose(random, 1, 3, len(eventNames)))
 }
 
 // campaign delivers the request of a leadership transfer that was given up long ago. The victim starts an
@@ -275,6 +186,3 @@ func sample[T any](random *rand.Rand, items []T, n int) (drawn []T) {
 	}
 	return drawn
 }
-
-// oneOf is like choose, for other goroutines than the one that injects faults.
-func oneOf[T any](items ...T) T { return items[rand.IntN(len(items))] }

@@ -194,9 +194,9 @@ func (s *simulation) crash(m *member) {
 	}
 	p.endpoint.Kill()
 	// No file changes while all other goroutines are blocked, and this one does not sleep.
-	defer s.setSleeps(s.sleepOneIn)
-	s.setSleeps(0)
 	synctest.Wait()
+	defer s.setSleeps(s.sleeps)
+	s.setSleeps(sleeps{})
 	m.process, m.dir = nil, s.newDir()
 	s.must(os.CopyFS(m.dir, os.DirFS(dir)))
 	if tear := p.tear.Load(); tear != nil {

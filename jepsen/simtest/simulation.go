@@ -98,8 +98,7 @@ type simulation struct {
 	spareLeader bool
 	// clockLead is the furthest that the clocks of a majority may have been ahead.
 	clockLead time.Duration
-	// sleepOneIn is not 0 while goroutines sleep at locks and channels.
-	sleepOneIn uint64
+	sleeps    sleeps
 
 	mu     sync.Mutex
 	result Result
@@ -126,7 +125,7 @@ func Run(options Options, host Host) (Result, error) {
 	simhook.Write = s.writeFile
 	simhook.Root = host.DataDir
 	simhook.Hostname = func() (string, error) { return "simulation", nil }
-	s.setSleeps(0)
+	s.setSleeps(sleeps{})
 
 	// abort exits this goroutine.
 	var main sync.WaitGroup

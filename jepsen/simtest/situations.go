@@ -58,10 +58,13 @@ var consensusSituations = [][2]string{
 	{"lock", "grants of a lock"},
 	{"crash-in-write", "crashes just before or after a write to a store"},
 	{"stall-in-write", "stalls just before or after a write to a store"},
-	{"held-message", "Raft messages that were held back"},
+	{"delayed-message", "Raft messages that a swarm delayed"},
 	{"duplicate-message", "Raft requests that were sent again later"},
 	{"member-replaced", "members that were replaced during a swarm"},
 }
+
+// Situations returns every situation of a run with jobs, with its count.
+func Situations(counts map[string]int) coverage.Counts { return Options{}.Situations(counts) }
 
 // Situations returns every situation that can occur with these options, with its count.
 func (o Options) Situations(counts map[string]int) (all coverage.Counts) {

@@ -27,7 +27,7 @@ type writesAndReads struct {
 	written []string
 }
 
-// startWritesAndReads writes and reads until ctx is done, at random times and whenever a takeover begins.
+// startWritesAndReads writes and reads until ctx is done, at random times and whenever the leader may change.
 func (s *simulation) startWritesAndReads(ctx context.Context, running *sync.WaitGroup) *writesAndReads {
 	w := &writesAndReads{simulation: s, calls: running}
 	running.Go(func() {
@@ -37,7 +37,7 @@ func (s *simulation) startWritesAndReads(ctx context.Context, running *sync.Wait
 	})
 	running.Go(func() {
 		for ctx.Err() == nil {
-			s.awaitEvent(func(e event) bool { return e.name == takeoverBegun }, s.Duration, ctx.Done())
+			s.awaitEvent(func(e event) bool { return e.name == termStored || e.name == takeoverBegun }, s.Duration, ctx.Done())
 			w.callNodes()
 		}
 	})

@@ -67,6 +67,24 @@ func TestNetwork_SlowLinkKeepsOrder(t *testing.T) {
 	})
 }
 
+func TestNetwork_DistanceDelaysWritesAndDials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const distance = 80 * time.Millisecond
+		p := connect(t)
+		p.Distance = func(Link) time.Duration { return distance }
+		began := time.Now()
+		p.dialed.Close()
+		expect(t, p.accepted, "", nil)
+		if took := time.Since(began); took < distance || took > distance+MaxLatency {
+			t.Errorf("one way took %v", took)
+		}
+		began = time.Now()
+		if _, err := p.client.DialContext(t.Context(), "tcp", p.server.Addr().String()); err != nil || time.Since(began) < 2*distance {
+			t.Errorf("a dial took %v: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestNetwork_CutHoldsBackOneDirection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t)

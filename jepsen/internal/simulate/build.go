@@ -21,7 +21,7 @@ import (
 type Simulator struct {
 	// Unrepeatable omits the runtime overlay.
 	Unrepeatable bool
-	// Mutant is the workaround to remove. A build with any mutant can run all of them.
+	// Mutant is the bug to add. A build with any mutant can run all of them.
 	Mutant string
 	// Platform has the commit, the Go version and the CPU, to which a seed belongs. Prepare sets it.
 	Platform string

@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
 
-// mutant is Holdfast without one of its workarounds for hashicorp/raft.
+// mutant is Holdfast with one bug in its use of Raft, mostly a missing workaround for hashicorp/raft.
 type mutant struct {
 	name string
-	// edits disable the workaround if removed(name) is true.
+	// edits add the bug if removed(name) is true.
 	edits []variant.Edit
-	// fault provokes Raft's bug, and symptom matches the violation that it must cause.
+	// fault, if any, provokes the bug, and symptom matches the violation that the bug must cause.
 	fault, symptom string
 }
 

@@ -144,7 +144,7 @@ func (o Outcome) WriteReport(notes ...string) (string, error) {
 	verdicts := o.Verdicts
 	// The history is checked only if the run has had no other violation.
 	if len(verdicts.Violations()) == 0 {
-		checked := fmt.Sprintf("the nodes, jobs and orders for %v", o.End.Round(time.Second))
+		checked := fmt.Sprintf("the nodes and their work for %v", o.End.Round(time.Second))
 		verdicts = append(verdicts, check.Verdict{Checker: "simulation", Checked: checked, Violations: o.Violations})
 	}
 	situations := o.Situations(o.Counts)
