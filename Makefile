@@ -202,7 +202,7 @@ ci-full: ## run all checks on current runtimes, and against the last two release
 ci-release: ## run the remaining checks: old runtimes and the programs of earlier releases
 	.ci/run release
 
-ci-nightly: ## simulate 40 hours, with new seeds
+ci-nightly: ## simulate 40 hours of jobs and a CPU hour of consensus, with new seeds
 	.ci/run nightly
 
 clean: ## remove build output

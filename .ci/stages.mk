@@ -86,6 +86,7 @@ $(call stage, older-releases-python,     shared, release,         binary postgre
 $(call stage, go-clockless,              idle,   full,            binary buf helm servers)
 $(call stage, simulation,                idle,   full,            jepsen)
 $(call stage, simulation-campaign,       idle,   nightly,         jepsen)
+$(call stage, consensus-campaign,        idle,   nightly,         jepsen)
 $(call stage, race-fsm,                  idle,   full,            binary)
 
 $(call stage, faults.upgrade,            paired, full,            jepsen)
