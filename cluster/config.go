@@ -249,6 +249,8 @@ func (c *Config) raftConfig() *raft.Config {
 	// last log index, which is 0 in an empty log.
 	rc.SnapshotInterval = never
 	rc.TrailingLogs = c.TrailingLogs
+	// Only the first shutdown waits for Raft's goroutines, so that one must be the node's own.
+	rc.ShutdownOnRemove = false
 	rc.Logger = RaftLogger(c.Logger.With("node", c.ID))
 	// Each entry is already a batch, so larger requests would only delay heartbeats.
 	rc.MaxAppendEntries = maxAppendEntries

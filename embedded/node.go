@@ -166,7 +166,14 @@ func stop(n *node.Node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	closed := make(chan error, 1)
-	go func() { closed <- n.Close(ctx) }()
+	go func() {
+		err := n.Close(ctx)
+		if err == nil {
+			// This process may start the next node in the same directory.
+			<-n.StorageClosed()
+		}
+		closed <- err
+	}()
 	select {
 	case err := <-closed:
 		return err

@@ -155,8 +155,9 @@ type Node struct {
 	// failed is set after an unrecoverable error.
 	failed atomic.Bool
 
-	closeOnce sync.Once
-	closeErr  error
+	closeOnce     sync.Once
+	closeErr      error
+	storageClosed chan struct{}
 }
 
 // Start starts a node and returns as soon as it accepts calls. Use [Node.AwaitLeader] to wait until
@@ -172,7 +173,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{config: config, logger: config.Logger.With("node", config.ID), calls: transport.NewMetrics()}
+	n := &Node{config: config, logger: config.Logger.With("node", config.ID), calls: transport.NewMetrics(), storageClosed: make(chan struct{})}
 	n.running, n.beginStop = context.WithCancel(context.Background())
 	n.idTokens = oidc.NewVerifier(n.running, config.Issuers, n.logger)
 	defer func() {

@@ -65,15 +65,21 @@ func (n *Node) close(ctx context.Context) error {
 	return errors.Join(err, n.closeStorageAfter(raftEnded))
 }
 
+// StorageClosed returns a channel that is closed once another node can open the data directory. If Raft is
+// slow to stop, that is some time after [Node.Close] has returned nil.
+func (n *Node) StorageClosed() <-chan struct{} { return n.storageClosed }
+
 // closeStorageAfter leaves the files open for as long as Raft runs, because Raft panics if it cannot read
 // its log. The open files also keep another node from starting in the same data directory.
 func (n *Node) closeStorageAfter(raftEnded <-chan struct{}) error {
 	select {
 	case <-raftEnded:
+		defer close(n.storageClosed)
 		return n.storage.Close()
 	default:
 	}
 	go func() {
+		defer close(n.storageClosed)
 		<-raftEnded
 		if err := n.storage.Close(); err != nil {
 			n.logger.Warn("failed to close the data directory", "error", err)

@@ -494,18 +494,15 @@ func TestClose_LeavesTheLogOpenUntilRaftHasStopped(t *testing.T) {
 	c.StartNode(0, c.Dir(0))
 	<-reads.blocked
 
+	closed := c.Nodes[0].StorageClosed()
 	c.Stop(0)
 	close(reads.release)
 	if err := <-reads.results; err != nil {
 		t.Fatalf("Raft's read after Close failed: %v", err)
 	}
-	nodetest.Eventually(t, "the data directory is closed", func() error {
-		storage, err := cluster.OpenStorage(c.Dir(0), c.Peers[0].ID)
-		if err != nil {
-			return err
-		}
-		return storage.Close()
-	})
+	<-closed
+	restarted = false
+	c.StartNode(0, c.Dir(0))
 }
 
 // TestANodeWhoseDiskIsFullEnds has an append of the leader fail: it must not
