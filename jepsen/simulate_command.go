@@ -69,7 +69,7 @@ Exit codes:
 	flags.IntVar(&f.Runs, "runs", 1, "`number` of runs, with consecutive seeds")
 	flags.IntVar(&f.Parallel, "parallel", 0, "`number` of runs at once (default one for each core)")
 	flags.BoolVar(&f.FailFast, "fail-fast", false, "start no further run after one has failed")
-	flags.StringSliceVar(&f.Faults, "nemesis", nil, "inject only the faults of these comma-separated `names`, with fixed settings")
+	flags.StringSliceVar(&f.Faults, "nemesis", nil, "inject only the faults of these comma-separated `names`, with fixed settings unless --consensus is set")
 	flags.BoolVar(&f.NoScripts, "no-scripts", false, "omit the faults that are scripted for Raft's known bugs")
 	flags.StringVar(&f.Mutant, "mutant", "", "build the nodes with the Raft bug of this `name`")
 	flags.StringSliceVar(&f.required, "require", nil, "comma-separated `names` of situations that the runs must reach, or the command exits with 2")
@@ -182,7 +182,7 @@ func (f *simulateFlags) simulate(ctx context.Context) (err error) {
 		defer os.Remove(f.Dir) // only if no run has left its output
 	}
 	if f.CPULimit > 0 {
-		fmt.Fprintf(f.Out, "seeds from %d, %v each, for up to %v of CPU time\n", f.Seed, f.Duration, f.CPULimit)
+		fmt.Fprintf(f.Out, "up to %d seeds from %d, %v each, for up to %v of CPU time\n", f.Runs, f.Seed, f.Duration, f.CPULimit)
 	} else {
 		fmt.Fprintf(f.Out, "seeds %d to %d, %v each\n", f.Seed, f.Seed+uint64(f.Runs-1), f.Duration)
 	}
@@ -202,6 +202,8 @@ func (f *simulateFlags) conclude() error {
 	fmt.Fprintf(f.Out, "CPU time of the runs: %v\n", f.CPU.Round(time.Second))
 	if f.CaughtAfter > 0 {
 		fmt.Fprintf(f.Out, "%s was caught after %v of CPU time\n", f.Mutant, f.CaughtAfter.Round(time.Second))
+	} else if f.Mutant != "" {
+		fmt.Fprintf(f.Out, "%s was NOT caught\n", f.Mutant)
 	}
 	fmt.Fprintf(f.Out, "%v simulated: %d passed, %d failed, %d inconclusive\n", f.Simulated.Round(time.Second), f.Passed, len(f.Failed), len(f.Inconclusive))
 	lacking := slices.DeleteFunc(counts.Missed(), func(name string) bool { return !slices.Contains(f.required, name) })

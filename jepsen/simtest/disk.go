@@ -36,12 +36,15 @@ func (p *process) write(name string, do func() error) error {
 	if err := writes.pass(write{p, name, false}); err != nil {
 		return err
 	}
-	// The node has restarted on a copy of its files, which would lack this write.
 	if isClosed(p.discarded) {
 		return errCrashed
 	}
 	if err := do(); err != nil {
 		return err
+	}
+	// The goroutine may have slept in the write while the node restarted on a copy of its files.
+	if isClosed(p.discarded) {
+		return errCrashed
 	}
 	if event, ok := eventOfWrite[name]; ok {
 		p.publish(event)

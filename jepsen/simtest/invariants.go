@@ -138,6 +138,10 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 	if voter.exited() || voter.Writes() || voter.mayExit.Load() || voter.CurrentTerm() >= request.Term {
 		return
 	}
+	// A leader that is stepping down has not yet reset the time of its last contact.
+	if voter.hasLed(voter.CurrentTerm()) {
+		return
+	}
 	var last raft.Log
 	if index, err := voter.log.LastIndex(); err != nil || voter.log.GetLog(index, &last) != nil {
 		return
@@ -147,6 +151,13 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 	if !isAhead && silence > s.settings.leaderLease()+time.Millisecond {
 		s.violated("%s does not vote for %s, although its leader has been silent for %v", voterID, p.id, silence)
 	}
+}
+
+func (p *process) hasLed(term uint64) bool {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	return known.leaders[term] == p.id
 }
 
 // installation is a snapshot that a follower has acknowledged.

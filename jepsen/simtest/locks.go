@@ -44,7 +44,7 @@ func (l *contendedLock) hold(ctx context.Context, c *client.Client) {
 	defer lease.Close()
 	l.count("lock")
 	l.checkGrant(lease)
-	retry.Sleep(lease.Context(), time.Millisecond+rand.N(l.settings.LeaseTTL))
+	retry.Sleep(lease.Context(), time.Millisecond+rand.N(oneOf[time.Duration](1, 3)*l.settings.LeaseTTL))
 	if rand.IntN(5) > 0 {
 		_ = lease.Release(ctx) // the client repeats a release that fails
 	}

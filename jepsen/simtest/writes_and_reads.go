@@ -73,6 +73,7 @@ func (w *writesAndReads) register(p *process) {
 		return
 	}
 	w.count("checked-write")
+	w.trace.printf("%s acknowledges %s", p.id, id)
 	w.writtenMu.Lock()
 	defer w.writtenMu.Unlock()
 	w.written = append(w.written, id)
