@@ -139,7 +139,9 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 		return
 	}
 	// A leader that is stepping down has not yet reset the time of its last contact.
-	if voter.hasLed(voter.CurrentTerm()) {
+	now := time.Now()
+	sinceContact := time.Duration(voter.LastContactMs()) * time.Millisecond
+	if tookOver := voter.tookOver.Load(); tookOver != nil && now.Sub(*tookOver) <= sinceContact+time.Millisecond {
 		return
 	}
 	var last raft.Log
@@ -147,17 +149,10 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 		return
 	}
 	isAhead := last.Term > request.LastLogTerm || last.Term == request.LastLogTerm && last.Index > request.LastLogIndex
-	silence := min(time.Duration(voter.LastContactMs())*time.Millisecond, time.Since(voter.started)) - time.Since(sent)
+	silence := min(sinceContact, time.Since(voter.started)) - time.Since(sent)
 	if !isAhead && silence > s.settings.leaderLease()+time.Millisecond {
 		s.violated("%s does not vote for %s, although its leader has been silent for %v", voterID, p.id, silence)
 	}
-}
-
-func (p *process) hasLed(term uint64) bool {
-	known := &p.simulation.invariants
-	known.mu.Lock()
-	defer known.mu.Unlock()
-	return known.leaders[term] == p.id
 }
 
 // installation is a snapshot that a follower has acknowledged.
@@ -183,6 +178,7 @@ func (p *process) leads(term uint64) {
 		s.invariants.leaders[term] = p.id
 		s.invariants.terms[p.id] = max(s.invariants.terms[p.id], term)
 		s.invariants.latestTerm = max(s.invariants.latestTerm, term)
+		p.tookOver.Store(new(time.Now()))
 		s.count("new-leader")
 		go p.publish(takeoverBegun)
 		// A node can lead before its start has returned.
