@@ -166,14 +166,7 @@ func stop(n *node.Node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	closed := make(chan error, 1)
-	go func() {
-		err := n.Close(ctx)
-		if err == nil {
-			// This process may start the next node in the same directory.
-			<-n.StorageClosed()
-		}
-		closed <- err
-	}()
+	go func() { closed <- n.CloseAndWait(ctx) }()
 	select {
 	case err := <-closed:
 		return err

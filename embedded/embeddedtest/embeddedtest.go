@@ -83,7 +83,7 @@ func (c *Cluster) StopLeader() (restart func()) {
 			}
 			if _, _, leads := n.Leader(); leads {
 				c.nodes[i] = nil
-				c.check(n.Close(context.Background()))
+				c.check(n.CloseAndWait(context.Background()))
 				var once sync.Once
 				return func() { once.Do(func() { c.start(i); c.awaitReady(i) }) }
 			}
@@ -124,7 +124,7 @@ func (c *Cluster) close() {
 	for _, n := range c.nodes {
 		if n != nil {
 			closing.Go(func() {
-				if err := n.Close(context.Background()); err != nil {
+				if err := n.CloseAndWait(context.Background()); err != nil {
 					c.t.Errorf("embeddedtest: %v", err)
 				}
 			})

@@ -133,10 +133,11 @@ type fakeNode struct {
 	closed *atomic.Int32
 }
 
-func (f fakeNode) AwaitLeader(context.Context) error { return nil }
-func (f fakeNode) Addr() string                      { return f.config.Addr }
-func (f fakeNode) HTTPAddr() string                  { return f.config.HTTPAddr }
-func (f fakeNode) Close(context.Context) error       { f.closed.Add(1); return nil }
+func (f fakeNode) AwaitLeader(context.Context) error  { return nil }
+func (f fakeNode) Addr() string                       { return f.config.Addr }
+func (f fakeNode) HTTPAddr() string                   { return f.config.HTTPAddr }
+func (f fakeNode) Close(context.Context) error        { f.closed.Add(1); return nil }
+func (f fakeNode) CloseAndWait(context.Context) error { return nil }
 
 func TestServeAndDev_NodeExit(t *testing.T) {
 	base, err := localcluster.FreePorts(1, httpPortOffset, httpPortOffset+1)

@@ -38,6 +38,20 @@ func (n *Node) Close(ctx context.Context) error {
 	return n.closeErr
 }
 
+// CloseAndWait is like [Node.Close], but also waits for a Raft that is slow to stop. Call it if this process
+// will reuse or delete the data directory.
+func (n *Node) CloseAndWait(ctx context.Context) error {
+	if err := n.Close(ctx); err != nil {
+		return err
+	}
+	select {
+	case <-n.storageClosed:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("node %s: raft has not stopped yet: %w", n.config.ID, ctx.Err())
+	}
+}
+
 func (n *Node) close(ctx context.Context) error {
 	grace, raftLimit := stopGrace, raftStopLimit
 	if n.failed.Load() {
@@ -64,10 +78,6 @@ func (n *Node) close(ctx context.Context) error {
 	}
 	return errors.Join(err, n.closeStorageAfter(raftEnded))
 }
-
-// StorageClosed returns a channel that is closed once another node can open the data directory. If Raft is
-// slow to stop, that is some time after [Node.Close] has returned nil.
-func (n *Node) StorageClosed() <-chan struct{} { return n.storageClosed }
 
 // closeStorageAfter leaves the files open for as long as Raft runs, because Raft panics if it cannot read
 // its log. The open files also keep another node from starting in the same data directory.

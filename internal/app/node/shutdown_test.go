@@ -494,13 +494,14 @@ func TestClose_LeavesTheLogOpenUntilRaftHasStopped(t *testing.T) {
 	c.StartNode(0, c.Dir(0))
 	<-reads.blocked
 
-	closed := c.Nodes[0].StorageClosed()
-	c.Stop(0)
+	if err := c.Nodes[0].Close(t.Context()); err != nil {
+		t.Error(err)
+	}
 	close(reads.release)
 	if err := <-reads.results; err != nil {
 		t.Fatalf("Raft's read after Close failed: %v", err)
 	}
-	<-closed
+	c.Stop(0)
 	restarted = false
 	c.StartNode(0, c.Dir(0))
 }

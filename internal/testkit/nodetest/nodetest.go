@@ -175,7 +175,7 @@ func (c *Cluster) startNode(i int, dir string, join func(*node.Config)) {
 // Stop stops the i-th node.
 func (c *Cluster) Stop(i int) {
 	c.T.Helper()
-	if err := c.Nodes[i].Close(context.Background()); err != nil {
+	if err := c.Nodes[i].CloseAndWait(context.Background()); err != nil {
 		c.T.Errorf("stop %s: %v", c.Peers[i].ID, err)
 	}
 	c.Nodes[i] = nil

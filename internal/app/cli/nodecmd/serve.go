@@ -138,6 +138,10 @@ func (g *group) serveOnce(ctx context.Context, config node.Config, log *slog.Log
 	}
 	switch {
 	case errors.Is(failure, cluster.ErrDisplaced):
+		if n.CloseAndWait(ctx) != nil {
+			// Canceled before the restart.
+			return nil
+		}
 		return failure
 	case needsOperator(failure):
 		return cmdline.ExitStatus(cmdline.ExitRemoved)
@@ -171,6 +175,7 @@ type RunningNode interface {
 	Addr() string
 	HTTPAddr() string
 	Close(ctx context.Context) error
+	CloseAndWait(ctx context.Context) error
 }
 
 // A Starter starts a node. Tests substitute their own.
