@@ -98,7 +98,11 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 		write = func() error { return (*fault)(inner) }
 	}
 	l.mu.Unlock()
-	return write()
+	if err := write(); err != nil {
+		return err
+	}
+	l.process.appended(logs[len(logs)-1])
+	return nil
 }
 
 func (l *logStore) append(logs []*raft.Log) error {
@@ -115,6 +119,7 @@ func (l *logStore) append(logs []*raft.Log) error {
 
 // DeleteRange implements [raft.LogStore].
 func (l *logStore) DeleteRange(first, last uint64) error {
+	l.process.removing(last)
 	return l.process.write(logRemoval, func() error { return l.LogStore.DeleteRange(first, last) })
 }
 

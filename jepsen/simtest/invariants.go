@@ -21,8 +21,6 @@ type invariants struct {
 	// leaders has the node that replicated in each term.
 	leaders  map[uint64]string
 	installs map[installation]int
-	// latestTerm is the highest term that has had a leader.
-	latestTerm uint64
 	// applied has the first entry that any node applied at each index.
 	applied map[uint64]appliedEntry
 	// holders has the nodes that have ever stored each entry.
@@ -30,16 +28,22 @@ type invariants struct {
 	// votes has the candidate of each granted vote, and terms the latest term in which each node has led or voted.
 	votes map[ballot]string
 	terms map[string]uint64
-	// newest has the newest entry that each node has applied.
-	newest map[string]application
+	// ends has the end of each node's log, and asked the end of a voter's log when a request was first sent to it.
+	ends  map[string]logEnd
+	asked map[voteRequest]logEnd
 }
 
 type entryID struct{ index, term uint64 }
 
-// application is an entry that a node has applied, and the latest term that had a leader at that time.
-type application struct {
+// logEnd is the last entry of a log, which is unknown after a truncation, and the number of truncations so far.
+type logEnd struct {
 	entryID
-	latestTerm uint64
+	truncations int
+}
+
+type voteRequest struct {
+	ballot
+	candidate string
 }
 
 type ballot struct {
@@ -56,7 +60,7 @@ func newInvariants() invariants {
 	return invariants{
 		leaders: make(map[uint64]string), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry),
 		holders: make(map[entryID][]string), votes: make(map[ballot]string), terms: make(map[string]uint64),
-		newest: make(map[string]application),
+		ends: make(map[string]logEnd), asked: make(map[voteRequest]logEnd),
 	}
 }
 
@@ -72,6 +76,39 @@ func (p *process) stored(entries []*raft.Log) {
 	}
 }
 
+// appended records the end of a node's log, once an append has succeeded.
+func (p *process) appended(last *raft.Log) {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	// A crash may have torn the append.
+	if !p.exited() {
+		known.ends[p.id] = logEnd{entryID{last.Index, last.Term}, known.ends[p.id].truncations}
+	}
+}
+
+// removing forgets the end of a node's log, if a removal of entries includes it.
+func (p *process) removing(last uint64) {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	if end := known.ends[p.id]; last >= end.index {
+		known.ends[p.id] = logEnd{truncations: end.truncations + 1}
+	}
+}
+
+// asking records the voter's log before the first copy of a request can arrive. A voter that has granted that copy
+// may grant a duplicate, whatever it has appended in between.
+func (p *process) asking(voter string, term uint64) {
+	known := &p.simulation.invariants
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	request := voteRequest{ballot{voter, term}, p.id}
+	if _, ok := known.asked[request]; !ok {
+		known.asked[request] = known.ends[voter]
+	}
+}
+
 // granted checks Raft's two rules for a vote: a voter has one in each term, and gives it only to a candidate
 // whose log is as up to date as its own.
 func (p *process) granted(voter string, request *raft.RequestVoteRequest) {
@@ -79,11 +116,10 @@ func (p *process) granted(voter string, request *raft.RequestVoteRequest) {
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	vote := ballot{voter, request.Term}
-	applied := known.newest[voter]
-	lacks := request.LastLogTerm < applied.term || request.LastLogTerm == applied.term && request.LastLogIndex < applied.index
-	// The response may be late, so the voter may have got the entry from a later leader after its vote.
-	if lacks && applied.latestTerm < request.Term {
-		p.simulation.violated("%s votes in term %d for %s, which lacks the committed entry %d", voter, request.Term, p.id, applied.index)
+	end := known.asked[voteRequest{vote, p.id}]
+	isBehind := request.LastLogTerm < end.term || request.LastLogTerm == end.term && request.LastLogIndex < end.index
+	if isBehind && end.truncations == known.ends[voter].truncations {
+		p.simulation.violated("%s votes in term %d for %s, whose log is behind its own: it lacks entry %d of term %d", voter, request.Term, p.id, end.index, end.term)
 	}
 	if first, ok := known.votes[vote]; ok && first != p.id {
 		p.simulation.violated("%s votes twice in term %d: for %s and for %s", vote.voter, vote.term, first, p.id)
@@ -111,9 +147,6 @@ func (s *simulation) applying(id string, index, term uint64, data []byte) {
 	entry := appliedEntry{term, crc32.ChecksumIEEE(data)}
 	s.invariants.mu.Lock()
 	defer s.invariants.mu.Unlock()
-	if index > s.invariants.newest[id].index {
-		s.invariants.newest[id] = application{entryID{index, term}, s.invariants.latestTerm}
-	}
 	if first, ok := s.invariants.applied[index]; !ok {
 		s.invariants.applied[index] = entry
 		// With one member more or fewer, the quorum is no smaller.
@@ -177,7 +210,6 @@ func (p *process) leads(term uint64) {
 	case "":
 		s.invariants.leaders[term] = p.id
 		s.invariants.terms[p.id] = max(s.invariants.terms[p.id], term)
-		s.invariants.latestTerm = max(s.invariants.latestTerm, term)
 		p.tookOver.Store(new(time.Now()))
 		s.count("new-leader")
 		go p.publish(takeoverBegun)

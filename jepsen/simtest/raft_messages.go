@@ -108,6 +108,7 @@ func (t raftTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, 
 }
 
 func (t raftTransport) requestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	t.process.asking(string(id), args.Term)
 	err := t.NetworkTransport.RequestVote(id, target, args, resp)
 	if err == nil && resp.Granted {
 		t.process.granted(string(id), args)

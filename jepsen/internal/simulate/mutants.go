@@ -17,7 +17,7 @@ type mutant struct {
 	fault, symptom string
 }
 
-const lostWrites = "two leaders|committed entries are lost|has lost writes|replicas differ|not durable on a quorum|misses a write|lacks the committed entry|not true that"
+const lostWrites = "two leaders|committed entries are lost|has lost writes|replicas differ|not durable on a quorum|misses a write|not true that"
 
 var mutants = slices.Concat(workaroundMutants, publishedMutants)
 
@@ -31,7 +31,7 @@ var workaroundMutants = []mutant{
 		}},
 	},
 	{
-		name: "raft-661", fault: "half-vote", symptom: lostWrites,
+		name: "raft-661", fault: "half-vote", symptom: "whose log is behind its own|" + lostWrites,
 		edits: []variant.Edit{
 			{File: "cluster/internal/raftfix/stable_store.go", Old: `KeyVoteCandidate) && value != nil {`, New: `KeyVoteCandidate) && value != nil && !removed("raft-661") {`},
 			{File: "cluster/internal/raftfix/stable_store.go", Old: `(key, KeyVoteCandidate) {`, New: `(key, KeyVoteCandidate) && !removed("raft-661") {`},
