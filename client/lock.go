@@ -14,7 +14,8 @@ import (
 )
 
 // Lock waits until it holds the distributed lock with this name, or until ctx is done. The name is
-// the ID of a process, which Lock registers if it is missing. Unlock with [Lease.Release].
+// the ID of a process, which Lock registers if it is missing. Jobs are processes too, so
+// give the names of locks a prefix, such as "locks/". Unlock with [Lease.Release].
 //
 // Each call is a new incarnation, whose owner ID is the host name. So Lock also excludes the other
 // goroutines of this program, and is not reentrant. Waiters read the lease four to eight times a
@@ -29,10 +30,10 @@ import (
 // limits the work as well as the wait. A lease that is granted after ctx is done is released in
 // the same way.
 //
-// Errors: one that matches ctx.Err(), [registry.ErrInvalidArgument], [registry.ErrTerminal] if the
-// process has finished, and [registry.ErrNoLeader] if r is a [Client] that was closed. A new lock
-// can also get the errors of a registration, as when the state is full. It stays registered after its
-// release, so use a bounded set of names.
+// Errors: one that matches ctx.Err(), [registry.ErrInvalidArgument], also if the name is the ID of an
+// unfinished job, [registry.ErrTerminal] if the process has finished, and [registry.ErrNoLeader] if r
+// is a [Client] that was closed. A new lock can also get the errors of a registration, as when the
+// state is full. It stays registered after its release, so use a bounded set of names.
 func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	options, err := newLeaseOptions(ttl, opts)
 	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
@@ -47,6 +48,9 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		defer context.AfterFunc(c.ctx, stop)()
 	}
 
+	warn := func(err error) {
+		warningLogger(r).Warn("failed to acquire lock; will retry", "lock", name, "error", err)
+	}
 	host, _ := simhook.Hostname()
 	owner := LocalOwner(cmp.Or(host, "unknown"))
 	mayTakeFrom := func(holder registry.LeaseOwnerIdentity) bool {
@@ -57,6 +61,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	claim := func() (err error) {
 		lease, err = Claim(ctx, r, name, owner, ttl, opts...)
 		if errors.Is(err, registry.ErrNotFound) {
+			// The lock was deleted meanwhile, or its registration was rejected and now gives the reason.
 			if err := locks.Register(ctx, r, name); err != nil {
 				return err
 			}
@@ -68,9 +73,9 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 		maybeGranted = maybeGranted || err == nil || !registry.IsDefinite(err) || errors.Is(err, ErrLeaseLost)
 		return err
 	}
-	err = locks.Wait(waiting, r, name, mayTakeFrom, claim, func(err error) {
-		warningLogger(r).Warn("failed to acquire lock; will retry", "lock", name, "error", err)
-	})
+	if err = locks.RejectJob(waiting, r, name, warn); err == nil {
+		err = locks.Wait(waiting, r, name, mayTakeFrom, claim, warn)
+	}
 	switch {
 	case err == nil && ctx.Err() == nil:
 		lease.lockedBy = c

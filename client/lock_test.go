@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
@@ -27,6 +28,33 @@ func mustLock(t *testing.T, r registry.Registry, opts ...LeaseOption) *Lease {
 	mustSucceed(t, err)
 	t.Cleanup(l.Close)
 	return l
+}
+
+// submitsAfterRead lets a job take an ID just after a read has found it unused.
+type submitsAfterRead struct{ *faultyRegistry }
+
+func (r submitsAfterRead) GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error) {
+	record, err := r.Registry.GetProcess(ctx, id)
+	if _, failed := r.RegisterProcess(ctx, journal.NewJob(id, "ship", registry.JSON(`1`))); failed != nil {
+		return record, failed
+	}
+	return record, err
+}
+
+// prefixesLocks overrides only the calls with which Lock has always named its lock.
+type prefixesLocks struct{ *faultyRegistry }
+
+func (r prefixesLocks) RegisterProcess(ctx context.Context, lock registry.ProcessRegistration) (registry.ProcessRecord, error) {
+	lock.ID = "locks/" + lock.ID
+	return r.Registry.RegisterProcess(ctx, lock)
+}
+
+func (r prefixesLocks) GetProcessLease(ctx context.Context, id string) (*registry.ProcessLease, error) {
+	return r.Registry.GetProcessLease(ctx, "locks/"+id)
+}
+
+func (r prefixesLocks) ClaimProcessLease(ctx context.Context, id string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
+	return r.Registry.ClaimProcessLease(ctx, "locks/"+id, owner, ttlMs)
 }
 
 func TestLock(t *testing.T) {
@@ -121,6 +149,37 @@ func TestLock(t *testing.T) {
 			}
 		})
 	}
+	run("rejects a job, whether or not a worker has it", func(t *testing.T, r *faultyRegistry) {
+		_, err := r.RegisterProcess(t.Context(), journal.NewJob("order-2", "ship", registry.JSON(`1`)))
+		mustSucceed(t, err)
+		_, err = Lock(t.Context(), r, "order-2", ttl)
+		mustBe(t, err, registry.CodeInvalidArgument)
+
+		attempt, err := Claim(t.Context(), r, "order-2", LocalOwner("worker"), ttl)
+		mustSucceed(t, err)
+		defer attempt.Close()
+		if token := attempt.Fence().FencingToken; token != 1 {
+			t.Errorf("the worker got token %d, so Lock has claimed the job", token)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), ttl)
+		defer cancel()
+		_, err = Lock(ctx, r, "order-2", ttl)
+		mustBe(t, err, registry.CodeInvalidArgument)
+		if !strings.Contains(err.Error(), "`locks/order-2`") {
+			t.Errorf("the error has no advice: %v", err)
+		}
+	})
+	run("rejects a job that is submitted during the call", func(t *testing.T, r *faultyRegistry) {
+		_, err := Lock(t.Context(), submitsAfterRead{r}, "order-2", ttl)
+		mustBe(t, err, registry.CodeInvalidArgument)
+	})
+	run("accepts a job's ID that a wrapper prefixes", func(t *testing.T, r *faultyRegistry) {
+		_, err := r.RegisterProcess(t.Context(), journal.NewJob("nightly", "backup", registry.JSON(`1`)))
+		mustSucceed(t, err)
+		if id := mustLock(t, prefixesLocks{r}).Lease().ProcessID; id != "locks/nightly" {
+			t.Errorf("locked %s", id)
+		}
+	})
 	run("does not wait in vain", func(t *testing.T, r *faultyRegistry) {
 		holder := mustLock(t, r)
 		_, err := Lock(t.Context(), r, "nightly", 0)

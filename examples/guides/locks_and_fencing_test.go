@@ -61,7 +61,7 @@ func TestLocks_Lock(t *testing.T) {
 		}
 		backUpAlone := func() error {
 			// region lock
-			lease, err := client.Lock(ctx, c, "nightly", 30*time.Second)
+			lease, err := client.Lock(ctx, c, "locks/nightly", 30*time.Second)
 			if err != nil {
 				return err
 			}
@@ -86,7 +86,7 @@ func backUpOrGiveUp(ctx context.Context, c registry.Registry, backUp func(contex
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	giveUp := time.AfterFunc(5*time.Second, cancel)
-	lease, err := client.Lock(ctx, c, "nightly", 30*time.Second)
+	lease, err := client.Lock(ctx, c, "locks/nightly", 30*time.Second)
 	giveUp.Stop()
 	// endregion
 	if err != nil {
@@ -103,7 +103,7 @@ func TestLocks_LimitOnlyTheWait(t *testing.T) {
 			time.Sleep(time.Minute)
 			return ctx.Err()
 		}
-		rival := must(client.Lock(ctx, c, "nightly", time.Minute))
+		rival := must(client.Lock(ctx, c, "locks/nightly", time.Minute))
 		if err := backUpOrGiveUp(ctx, c, slowBackUp); !errors.Is(err, context.Canceled) {
 			t.Errorf("waiting for a held lock returned %v", err)
 		}
@@ -115,7 +115,7 @@ func TestLocks_LimitOnlyTheWait(t *testing.T) {
 func campaign(ctx context.Context, c registry.Registry, lead func(context.Context)) error {
 	// region election
 	for {
-		lease, err := client.Lock(ctx, c, "leader", 15*time.Second)
+		lease, err := client.Lock(ctx, c, "locks/leader", 15*time.Second)
 		if err != nil {
 			return err
 		}

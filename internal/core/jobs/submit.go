@@ -57,7 +57,12 @@ func register(ctx context.Context, r registry.Registry, job *registry.ProcessReg
 	if readErr != nil {
 		return Submitted{}, err
 	}
-	if differs := difference(&record.ProcessRegistration, job); differs != "" {
+	differs := difference(&record.ProcessRegistration, job)
+	if differs != "" && rules.IsLock(&record.ProcessRegistration) {
+		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
+			"`%s` is the name of a lock: submit the job with another ID, and give the names of locks a prefix, such as `locks/`", job.ID)
+	}
+	if differs != "" {
 		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
 			"a different job `%s` already exists: %s; submit this one with another ID", job.ID, differs)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -19,17 +20,47 @@ const (
 	lastPause  = 250 * time.Millisecond
 )
 
-// Register creates a process that only names a lock, unless the ID is in use. Workers ignore
-// externally owned processes.
+// Register creates a process that only names a lock, unless the ID is in use.
 func Register(ctx context.Context, r registry.Processes, id string) error {
-	input := registry.ProcessInput{Kind: registry.InputExternal}
-	_, err := r.RegisterProcess(ctx, registry.ProcessRegistration{
-		ID: id, Input: input, Identity: registry.DeriveIdentity(input), Disposition: registry.ExternallyOwned,
-	})
+	_, err := r.RegisterProcess(ctx, rules.LockRegistration(id))
 	if errors.Is(err, registry.ErrAlreadyExists) {
 		return nil
 	}
 	return err
+}
+
+// RejectJob returns an error if the ID is that of a job, whose lease belongs to its worker. It registers a
+// missing lock, so that no job can get the ID before the claim. Like [Wait], it outlasts an outage.
+func RejectJob(ctx context.Context, r registry.Processes, id string, warn func(error)) error {
+	reading := registry.WithLargeValues(retry.Promptly(ctx))
+	return poll(ctx, id, warn, func() error {
+		record, err := r.GetProcess(reading, id)
+		// A wrapper of the registry may prefix the IDs of its writes and not those of this read, so the
+		// registration has the last word.
+		if errors.Is(err, registry.ErrNotFound) || err == nil && rules.IsJob(&record.ProcessRegistration) {
+			if _, err := r.RegisterProcess(ctx, rules.LockRegistration(id)); err == nil || isTemporary(err) {
+				return err
+			}
+			record, err = r.GetProcess(reading, id)
+		}
+		switch {
+		case err != nil && (isTemporary(err) || ctx.Err() != nil):
+			return err
+		case err == nil && rules.IsJob(&record.ProcessRegistration):
+			return errJob(&record)
+		}
+		// Any other error is left to the claim, which may not need what was denied here.
+		return nil
+	})
+}
+
+// errJob has the code that a claim would get if the job has finished.
+func errJob(job *registry.ProcessRecord) error {
+	code, fields := registry.CodeInvalidArgument, registry.Fields{ProcessID: job.ID, Field: "name"}
+	if state := job.Status.State; state.Terminal() {
+		code, fields = registry.CodeTerminal, registry.Fields{ProcessID: job.ID, State: state.String()}
+	}
+	return registry.Errorf(code, fields, "`%s` is the ID of a job, so it cannot name a lock: use another name, such as `locks/%s`", job.ID, job.ID)
 }
 
 // ErrHeld is what the claim of [Wait] returns if another owner has the lease.
@@ -43,7 +74,7 @@ var ErrHeld = errors.New("another owner holds it")
 func Wait(ctx context.Context, r registry.Leases, id string, mayTakeFrom func(registry.LeaseOwnerIdentity) bool, claim func() error, warn func(error)) error {
 	// The cluster may disagree with mayTakeFrom, for example if the holder has other credentials.
 	var deniedToken uint64
-	try := func() error {
+	return poll(ctx, id, warn, func() error {
 		held, err := LiveLease(retry.Promptly(ctx), r, id)
 		switch {
 		case err != nil:
@@ -57,7 +88,11 @@ func Wait(ctx context.Context, r registry.Leases, id string, mayTakeFrom func(re
 			deniedToken = held.FencingToken
 		}
 		return fmt.Errorf("%w: %q", ErrHeld, held.Owner.OwnerID)
-	}
+	})
+}
+
+// poll repeats try until it succeeds, its error is permanent or ctx is done.
+func poll(ctx context.Context, id string, warn func(error), try func() error) error {
 	reason := ErrHeld
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
 		err := try()
