@@ -106,7 +106,14 @@ func (s *state) stuck(p *process, failures, nowMs uint64) bool {
 		return false
 	}
 	_, count := p.currentFailure()
-	return count >= failures || p.exhausted() || s.neglected(p, max(nowMs, s.ClockMs))
+	return count >= failures && !p.onlyLostHolder() || p.exhausted() || s.neglected(p, max(nowMs, s.ClockMs))
+}
+
+// onlyLostHolder reports whether a process is externally owned, and is failing only because a holder of its
+// lease went away. That is routine for a lock.
+func (p *process) onlyLostHolder() bool {
+	code := p.failureCode()
+	return p.common.Disposition == registry.ExternallyOwned && (code == registry.FailureLeaseExpired || code == registry.FailureHolderDied) && len(p.ran.FailingSteps) == 0
 }
 
 // neglected reports whether a running process has gone unchanged for too long, without a reason.

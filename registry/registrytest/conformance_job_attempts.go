@@ -110,6 +110,19 @@ var runChecks = []Check{
 		},
 	},
 	{
+		Name: "a lock is not stuck because a holder has died",
+		Why:  "spec 3.20: stuck",
+		check: func(s *scene) {
+			lock, job := s.work("lock", registry.ExternallyOwned), s.work("job", registry.Rerunnable)
+			holder, claimant := neighbours()
+			lease := s.reclaim(lock, claimant, s.claim(lock, holder, longTTL))
+			s.reclaim(job, claimant, s.claim(job, holder, longTTL))
+			s.listed(registry.ProcessListFilter{Stuck: true}, job)
+			s.giveBack(lease, registry.Retry{Failure: &registry.RunFailure{Code: "down"}})
+			s.listed(registry.ProcessListFilter{Stuck: true}, job, lock)
+		},
+	},
+	{
 		Name: "an attempt and a process take no longer than they may",
 		Why:  "spec A28: attempt_ms, total_ms; a lease is never cut short",
 		check: func(s *scene) {

@@ -164,7 +164,7 @@ func (s *State) ids() []string { return slices.Sorted(maps.Keys(s.Processes)) }
 
 // matches is the rule of spec 3.20.
 func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
-	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() || s.isExhausted(p) || s.isNeglected(p))) {
+	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() && !p.hasOnlyLostItsHolder() || s.isExhausted(p) || s.isNeglected(p))) {
 		return false
 	}
 	var code string
@@ -204,6 +204,14 @@ func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 
 // isFailing is the rule of spec 3.20 for a running process.
 func (p *Process) isFailing() bool { return p.retriesAnAttempt() || p.retriesAStep() }
+
+// hasOnlyLostItsHolder is the exception of spec 3.20 for a process that is failing.
+func (p *Process) hasOnlyLostItsHolder() bool {
+	if p.Registration.Disposition != registry.ExternallyOwned || len(p.Runs.FailingSteps) > 0 {
+		return false
+	}
+	return p.Runs.LastFailure.Code == "lease_expired" || p.Runs.LastFailure.Code == "holder_died"
+}
 
 func (p *Process) retriesAnAttempt() bool {
 	if p.Runs.LastFailure == nil || p.Runs.Parked != nil || p.Wait != nil {
