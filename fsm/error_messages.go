@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -59,6 +60,8 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 			return fmt.Sprintf("terminal process `%s` cannot accept an abandon request", f.ProcessID)
 		case KindSetProcessWait:
 			return fmt.Sprintf("terminal process `%s` cannot enter a wait state", f.ProcessID)
+		case KindClaimProcessLease, KindReclaimProcessLease:
+			return s.textOfFinishedClaim(f.ProcessID)
 		}
 		return fmt.Sprintf("process `%s` is already terminal", f.ProcessID)
 	case registry.CodeUndeclaredEvent:
@@ -232,4 +235,28 @@ func (s *state) textOfBatch(c Command, f *registry.Fields) string {
 		text = s.textOf(c, &registry.Error{Code: registry.CodeByName(f.OperationCode), Fields: *f})
 	}
 	return fmt.Sprintf("operation %d of the batch was rejected (%s), so no operation was applied: %s", *f.Operation, f.OperationCode, text)
+}
+
+// textOfFinishedClaim names the cure for a lock, which stays unusable until it is deleted.
+func (s *state) textOfFinishedClaim(id string) string {
+	text := fmt.Sprintf("process `%s` is already terminal", id)
+	p, ok := s.processes.Get(id)
+	if !ok || p.common.Disposition != registry.ExternallyOwned {
+		return text
+	}
+	text += ". If it is a lock that was canceled or retired, use another name, or wait until it is deleted"
+	// A prune selects by prefix, and would also delete a live lease, whose holder may still act.
+	if s.live(p.lease) || s.hasLongerID(id) {
+		return text + " by retention"
+	}
+	return text + ". To delete it now: holdfast process prune --older-than 0s --kind " + rules.ShellWord(p.common.Identity.Kind) + " --id-prefix " + rules.ShellWord(id)
+}
+
+// hasLongerID reports whether the ID of another process begins with this one.
+func (s *state) hasLongerID(id string) (found bool) {
+	s.processes.Ascend(id+"\x00", func(next string, _ *process) bool {
+		found = strings.HasPrefix(next, id)
+		return false
+	})
+	return found
 }

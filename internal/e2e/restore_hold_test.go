@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -232,8 +233,9 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 	s.submit("mail", "delayed", work.After(time.Hour))
 	s.submit("report", "failed")
 	s.run("job cancel failed")
+	s.must(locks.Register(t.Context(), s.client, "locks/nightly"))
 	s.must(s.node.Kill())
-	s.recoverWithHold("", "3 unfinished jobs")
+	s.recoverWithHold("", "3 unfinished jobs", "Locks and other externally owned processes are not listed")
 
 	s.submit("report", "new")
 	_, err := s.client.Batch(t.Context(), []registry.Operation{operation.RegisterProcess{Registration: note("in a batch")}})

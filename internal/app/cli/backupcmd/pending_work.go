@@ -3,6 +3,7 @@ package backupcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster"
@@ -24,6 +25,8 @@ type pendingJob struct {
 	Kind    string `json:"kind"`
 	Started bool   `json:"started"`
 	Child   bool   `json:"child"`
+	// ExternallyOwned is set for a process that no worker runs, such as a lock. The text omits it.
+	ExternallyOwned bool `json:"externally_owned,omitempty"`
 }
 
 type pendingSchedule struct {
@@ -43,7 +46,10 @@ func findPendingWork(ctx context.Context, old *cluster.OldState, hold bool) (pen
 		if err != nil {
 			return pending, err
 		}
-		pending.Jobs = append(pending.Jobs, pendingJob{job.ID, job.Identity.Kind, job.FirstStarted != nil, job.Parent != nil && !job.Parent.Detached})
+		pending.Jobs = append(pending.Jobs, pendingJob{
+			ID: job.ID, Kind: job.Identity.Kind, Started: job.FirstStarted != nil,
+			Child: job.Parent != nil && !job.Parent.Detached, ExternallyOwned: job.Disposition == registry.ExternallyOwned,
+		})
 	}
 	nowMs := uint64(time.Now().UnixMilli())
 	old.Read(func(v fsm.View) {
@@ -57,9 +63,14 @@ func findPendingWork(ctx context.Context, old *cluster.OldState, hold bool) (pen
 	return pending, nil
 }
 
+// runnable omits the locks, which an operator must not cancel: that would disable them.
+func (p *pendingWork) runnable() []pendingJob {
+	return slices.DeleteFunc(slices.Clone(p.Jobs), func(job pendingJob) bool { return job.ExternallyOwned })
+}
+
 func (p *pendingWork) summary() string {
 	text := fmt.Sprintf("The lost cluster may already have run %s, and the runs of %s.",
-		ui.Count(len(p.Jobs), "unfinished job"), ui.Count(len(p.Schedules), "schedule"))
+		ui.Count(len(p.runnable()), "unfinished job"), ui.Count(len(p.Schedules), "schedule"))
 	if p.Held {
 		return text + " All jobs are held, including new ones."
 	}
@@ -67,18 +78,19 @@ func (p *pendingWork) summary() string {
 }
 
 func (p *pendingWork) rows(t *ui.Table) {
-	if !p.Held && len(p.Jobs)+len(p.Schedules) == 0 {
+	jobs := p.runnable()
+	if !p.Held && len(jobs)+len(p.Schedules) == 0 {
 		return
 	}
 	t.Line("")
 	t.Line(p.summary())
-	if len(p.Jobs) > 0 {
+	if len(jobs) > 0 {
 		t.Row("JOB", "KIND", "STARTED", "CHILD")
 	}
-	for _, job := range p.Jobs[:min(len(p.Jobs), maxShown)] {
+	for _, job := range jobs[:min(len(jobs), maxShown)] {
 		t.Row(job.ID, job.Kind, fmt.Sprint(job.Started), fmt.Sprint(job.Child))
 	}
-	if more := len(p.Jobs) - maxShown; more > 0 {
+	if more := len(jobs) - maxShown; more > 0 {
 		t.Line(fmt.Sprintf("and %d more; once the node is running, list all with: holdfast job list", more))
 	}
 	if len(p.Schedules) > 0 {
@@ -86,6 +98,10 @@ func (p *pendingWork) rows(t *ui.Table) {
 	}
 	for _, schedule := range p.Schedules {
 		t.Row(schedule.Name, schedule.Kind, ui.Time(schedule.SinceMs))
+	}
+	if omitted := len(p.Jobs) - len(jobs); omitted > 0 {
+		t.Line(fmt.Sprintf("Locks and other externally owned processes are not listed: %d. Do not cancel a lock, which would disable it. "+
+			"The owners of the others may have to complete them again.", omitted))
 	}
 	if p.Held {
 		t.Line("End the jobs that have already run with `holdfast job cancel ID --force`, a parent before its children, then lift the hold: holdfast limit resume " + rules.HoldKey)
