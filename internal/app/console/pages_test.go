@@ -211,6 +211,7 @@ func testActions(t *testing.T, s *site, b *browser) {
 	claimed := s.next(t, "trip")
 	b.see("Running on worker-7")
 	b.click("Take from worker")
+	b.see("worker-7 may keep acting until a renewal fails")
 	b.fill("reason", "its host hangs")
 	b.click("Take job")
 	b.see("worker-7 failed after", "its host hangs")

@@ -49,8 +49,9 @@ The command receives its lease in HOLDFAST_PROCESS_ID, HOLDFAST_FENCING_TOKEN an
 HOLDFAST_LEASE_TOKEN, and the cluster in HOLDFAST_ADDRS and the TLS and token
 variables. Signals sent to holdfast are forwarded to it.
 
-If the lease cannot be renewed in time or has passed to another owner, the command gets
-SIGTERM, then SIGKILL after the grace period, which ends before the lease can expire.
+If the lease cannot be renewed in time, the command gets SIGTERM, then SIGKILL after the
+grace period, which ends before the lease can expire. If a renewal finds the lease gone,
+as after "lease release --force", the command is killed at once, without a grace period.
 If holdfast itself is killed, the command is killed before the lease expires:
 
   on Linux           with all of its descendants, including background processes
@@ -64,15 +65,15 @@ or a container engine are not supervised.
 If stdin is not a terminal, the command leads its own process group and signals go to
 the whole group. Otherwise it stays in the terminal's group, which receives Ctrl-C
 directly. Processes left running after the command exits are not covered by the lease.`,
-		Example: `  holdfast lease hold nightly --register -- ./backup.sh
-  holdfast lease hold leader --register --wait -- ./scheduler
+		Example: `  holdfast lease hold locks/nightly --register -- ./backup.sh
+  holdfast lease hold locks/leader --register --wait -- ./scheduler
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
 		Args: cmdline.OneAndCommand("process id", true),
 	}
 	cmd.Flags().StringVar(&flags.owner.OwnerID, "owner", "", "owner `id` (default the host name)")
 	cmd.Flags().StringVar(&flags.owner.IncarnationID, "incarnation", "", "incarnation `id` of the owner; the same incarnation reacquires its own lease (default random)")
 	cmdline.BindTTL(cmd, &flags.ttlMs, "how long the lease lasts without renewal")
-	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "grace period between SIGTERM and SIGKILL when the lease is lost (default a sixth of --ttl)")
+	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "grace period between SIGTERM and SIGKILL when the lease cannot be renewed (default a sixth of --ttl)")
 	cmd.Flags().BoolVar(&flags.register, "register", false, "register the process if it does not exist")
 	cmd.Flags().BoolVar(&flags.wait, "wait", false, "wait while another owner holds the lease, instead of exiting with 3")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -157,9 +157,16 @@ has expired, was released, or has passed to another owner.`,
 }
 
 type released struct {
-	ProcessID    string `json:"process_id"`
-	LeaseToken   string `json:"lease_token"`
-	RetryAfterMs uint64 `json:"retry_after_ms,omitempty"`
+	ProcessID    string    `json:"process_id"`
+	LeaseToken   string    `json:"lease_token"`
+	RetryAfterMs uint64    `json:"retry_after_ms,omitempty"`
+	Evicted      *eviction `json:"evicted,omitempty"`
+}
+
+// eviction is the live lease that --force has found.
+type eviction struct {
+	OwnerID     string `json:"owner_id"`
+	ExpiresAtMs uint64 `json:"expires_at_epoch_ms"`
 }
 
 func (g *group) leaseRelease() *cobra.Command {
@@ -177,7 +184,9 @@ acquire it. --failure counts the attempt as failed; without --retry-after, the b
 process's policy then applies.
 
 --force revokes the lease from its current holder, whose fenced writes are rejected from then
-on. Give the reason with --failure; it is stored with the process.`,
+on. The holder learns of that only at its next renewal, so it may keep acting beside its
+successor, at most until the lease would have expired. The command prints that time. Give
+the reason with --failure; it is stored with the process.`,
 		Example: `  holdfast lease release hello --lease-token 5f0c
   holdfast lease release hello --lease-token 5f0c --retry-after 5m
   holdfast lease release hello --lease-token 5f0c --failure 'the mail server is down'
@@ -194,13 +203,18 @@ on. Give the reason with --failure; it is stored with the process.`,
 		if failure != "" {
 			retry.Failure = &registry.RunFailure{Code: "failed", Message: failure}
 		}
+		var evicted *eviction
+		var answer registry.AnswerInfo
 		if force {
-			lease, err := s.GetProcessLease(ctx, args[0])
+			lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), args[0])
 			if err != nil {
 				return err
 			}
 			if lease != nil {
 				token = lease.LeaseToken
+			}
+			if lease != nil && lease.ExpiresAtMs > answer.ClockMs {
+				evicted = &eviction{lease.Owner.OwnerID, lease.ExpiresAtMs}
 			}
 		}
 		var err error
@@ -215,8 +229,12 @@ on. Give the reason with --failure; it is stored with the process.`,
 			return err
 		}
 		delay := retry.NotBefore.AfterMs
-		return g.term.Emit(released{process, token, delay}, func(t *ui.Table) {
+		return g.term.Emit(released{process, token, delay, evicted}, func(t *ui.Table) {
 			t.Line("the lease on " + ui.OneLine(process) + " is no longer held with this token")
+			if evicted != nil {
+				t.Line(fmt.Sprintf("its holder %q may keep acting until a renewal fails, and without a connection until about %s, in %s",
+					evicted.OwnerID, ui.Time(evicted.ExpiresAtMs), ui.Since(answer.ClockMs, evicted.ExpiresAtMs)))
+			}
 			if delay > 0 {
 				t.Line("if the token was current, lease next skips the process for " + (time.Duration(delay) * time.Millisecond).String())
 			}

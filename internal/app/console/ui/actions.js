@@ -48,7 +48,8 @@ const runNow = (id, job) => ask({
 
 const release = (id, lease, job) => ask({
   title: `Take ${short(id)} from ${short(lease.owner.owner_id)}?`,
-  text: `The current attempt counts as failed, and the worker’s later writes to this ${job} are rejected. If attempts remain, another worker takes over.`,
+  text: `The current attempt counts as failed, and the worker’s later writes to this ${job} are rejected. If attempts remain, another worker takes over. `
+    + `${short(lease.owner.owner_id)} may keep acting until a renewal fails, and without a connection until its lease would have expired: up to one TTL after you confirm.`,
   button: `Take ${job}`,
   act: ({ reason }) => call('ReleaseForRetry', {
     completion: { process_id: id, lease_token: lease.lease_token }, failure: { code: 'released', message: reason },

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const lockName = "locks/nightly"
+
+func newDeskWithLock(t *testing.T) *desk {
+	d := newDesk(t)
+	if err := locks.Register(t.Context(), d, lockName); err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+func TestLeaseRelease_ForceNamesTheEvictedHolder(t *testing.T) {
+	d := newDeskWithLock(t)
+	lease := d.claim(lockName, "host-a")
+	d.sees("lease release --force "+lockName, `its holder "host-a" may keep acting`, ui.Time(lease.ExpiresAtMs))
+	if text := d.must("lease", "release", "--force", lockName); strings.Contains(text, "holder") {
+		t.Errorf("a free lock has no holder: %s", text)
+	}
+
+	d.claim(lockName, "host-b")
+	d.sees("lease release --force --output json "+lockName, `"evicted":{"owner_id":"host-b","expires_at_epoch_ms":`)
+}
+
+func TestLeaseClaim_NamesTheCureForACanceledLock(t *testing.T) {
+	d := newDeskWithLock(t)
+	d.must("job", "cancel", "--force", lockName)
+	d.nowMs += uint64(time.Second.Milliseconds())
+	rejected := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m")
+	_, cure, found := strings.Cut(rejected.stderr, "holdfast process prune")
+	if rejected.code == cmdline.ExitOK || !found {
+		t.Fatalf("the claim returned %+v", rejected)
+	}
+	cure, _, _ = strings.Cut(cure, "\n")
+	d.sees("process prune --yes" + cure)
+	if err := locks.Register(t.Context(), d, lockName); err != nil {
+		t.Fatal(err)
+	}
+	d.claim(lockName, "host-a")
+}
+
+func TestLeaseClaim_AdvisesNoPruneThatDoesHarm(t *testing.T) {
+	for harm, arrange := range map[string]func(*desk){
+		"deletes another process": func(d *desk) { d.register(lockName + "-2") },
+		"deletes a live lease":    func(d *desk) { d.claim(lockName, "host-b") },
+	} {
+		d := newDeskWithLock(t)
+		arrange(d)
+		d.must("job", "cancel", "--force", lockName)
+		advice := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m").stderr
+		if strings.Contains(advice, "prune") || !strings.Contains(advice, "use another name") {
+			t.Errorf("a prune %s, and the advice is: %s", harm, advice)
+		}
+	}
+}
+
+func TestJobSubmit_SaysThatTheIDNamesALock(t *testing.T) {
+	d := newDeskWithLock(t)
+	if got := d.run("job", "submit", "backup", "--id", lockName); !strings.Contains(got.stderr, "is the name of a lock") {
+		t.Errorf("the submission returned %+v", got)
+	}
+}
+
+func TestJobList_LockIsNotStuckAfterAnExpiry(t *testing.T) {
+	d := newDeskWithLock(t)
+	d.must("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1s")
+	d.nowMs += uint64(time.Minute.Milliseconds())
+	d.claim(lockName, "host-b")
+	d.sees("job list --code "+registry.FailureLeaseExpired, lockName)
+	if text := d.must("job", "list", "--stuck"); strings.Contains(text, lockName) {
+		t.Errorf("the lock is stuck: %s", text)
+	}
+}
