@@ -244,19 +244,29 @@ func (s *state) textOfFinishedClaim(id string) string {
 	if !ok || p.common.Disposition != registry.ExternallyOwned {
 		return text
 	}
-	text += ". If it is a lock that was canceled or retired, use another name, or wait until it is deleted"
-	// A prune selects by prefix, and would also delete a live lease, whose holder may still act.
-	if s.live(p.lease) || s.hasLongerID(id) {
-		return text + " by retention"
+	text += ". If it is a lock that was canceled or retired, use another name"
+	switch {
+	case s.live(p.lease):
+		// A prune would delete the lease too, and give the lock a second holder.
+		return text + ", or stop its last holder and try again"
+	case s.mayPruneOthers(p):
+		return text + ", or let retention delete it"
 	}
-	return text + ". To delete it now: holdfast process prune --older-than 0s --kind " + rules.ShellWord(p.common.Identity.Kind) + " --id-prefix " + rules.ShellWord(id)
+	return text + ", or delete it: holdfast process prune --older-than 0s --kind " + rules.ShellWord(p.common.Identity.Kind) + " --id-prefix " + rules.ShellWord(id)
 }
 
-// hasLongerID reports whether the ID of another process begins with this one.
-func (s *state) hasLongerID(id string) (found bool) {
-	s.processes.Ascend(id+"\x00", func(next string, _ *process) bool {
-		found = strings.HasPrefix(next, id)
-		return false
+// mayPruneOthers reports whether a prune by the kind of p, and by its ID as a prefix, may also delete another
+// process. It assumes so if there are too many to check.
+func (s *state) mayPruneOthers(p *process) (may bool) {
+	const mostChecked = 200
+	checked := 0
+	s.processes.Ascend(p.id+"\x00", func(id string, other *process) bool {
+		if !strings.HasPrefix(id, p.id) {
+			return false
+		}
+		checked++
+		may = checked > mostChecked || other.ended() && other.common.Identity.Kind == p.common.Identity.Kind
+		return !may
 	})
-	return found
+	return may
 }

@@ -11,18 +11,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-const lockName = "locks/nightly"
+const lockName, longerName = "locks/shard-1", "locks/shard-10"
 
-func newDeskWithLock(t *testing.T) *desk {
+func newDeskWithLocks(t *testing.T) *desk {
 	d := newDesk(t)
-	if err := locks.Register(t.Context(), d, lockName); err != nil {
-		t.Fatal(err)
-	}
+	d.registerLock(lockName)
+	d.registerLock(longerName)
 	return d
 }
 
+func (d *desk) registerLock(name string) {
+	if err := locks.Register(d.t.Context(), d, name); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
 func TestLeaseRelease_ForceNamesTheEvictedHolder(t *testing.T) {
-	d := newDeskWithLock(t)
+	d := newDeskWithLocks(t)
 	lease := d.claim(lockName, "host-a")
 	d.sees("lease release --force "+lockName, `its holder "host-a" may keep acting`, ui.Time(lease.ExpiresAtMs))
 	if text := d.must("lease", "release", "--force", lockName); strings.Contains(text, "holder") {
@@ -34,7 +39,7 @@ func TestLeaseRelease_ForceNamesTheEvictedHolder(t *testing.T) {
 }
 
 func TestLeaseClaim_NamesTheCureForACanceledLock(t *testing.T) {
-	d := newDeskWithLock(t)
+	d := newDeskWithLocks(t)
 	d.must("job", "cancel", "--force", lockName)
 	d.nowMs += uint64(time.Second.Milliseconds())
 	rejected := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m")
@@ -44,18 +49,17 @@ func TestLeaseClaim_NamesTheCureForACanceledLock(t *testing.T) {
 	}
 	cure, _, _ = strings.Cut(cure, "\n")
 	d.sees("process prune --yes" + cure)
-	if err := locks.Register(t.Context(), d, lockName); err != nil {
-		t.Fatal(err)
-	}
+	d.registerLock(lockName)
 	d.claim(lockName, "host-a")
+	d.claim(longerName, "host-a")
 }
 
 func TestLeaseClaim_AdvisesNoPruneThatDoesHarm(t *testing.T) {
 	for harm, arrange := range map[string]func(*desk){
-		"deletes another process": func(d *desk) { d.register(lockName + "-2") },
+		"deletes another process": func(d *desk) { d.must("job", "cancel", "--force", longerName) },
 		"deletes a live lease":    func(d *desk) { d.claim(lockName, "host-b") },
 	} {
-		d := newDeskWithLock(t)
+		d := newDeskWithLocks(t)
 		arrange(d)
 		d.must("job", "cancel", "--force", lockName)
 		advice := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m").stderr
@@ -66,14 +70,14 @@ func TestLeaseClaim_AdvisesNoPruneThatDoesHarm(t *testing.T) {
 }
 
 func TestJobSubmit_SaysThatTheIDNamesALock(t *testing.T) {
-	d := newDeskWithLock(t)
+	d := newDeskWithLocks(t)
 	if got := d.run("job", "submit", "backup", "--id", lockName); !strings.Contains(got.stderr, "is the name of a lock") {
 		t.Errorf("the submission returned %+v", got)
 	}
 }
 
 func TestJobList_LockIsNotStuckAfterAnExpiry(t *testing.T) {
-	d := newDeskWithLock(t)
+	d := newDeskWithLocks(t)
 	d.must("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1s")
 	d.nowMs += uint64(time.Minute.Milliseconds())
 	d.claim(lockName, "host-b")
