@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -245,28 +244,10 @@ func (s *state) textOfFinishedClaim(id string) string {
 		return text
 	}
 	text += ". If it is a lock that was canceled or retired, use another name"
-	switch {
-	case s.live(p.lease):
+	if s.live(p.lease) {
 		// A prune would delete the lease too, and give the lock a second holder.
-		return text + ", or stop its last holder and try again"
-	case s.mayPruneOthers(p):
-		return text + ", or let retention delete it"
+		return text + ", or stop its last holder and try again once that lease has ended"
 	}
-	return text + ", or delete it: holdfast process prune --older-than 0s --kind " + rules.ShellWord(p.common.Identity.Kind) + " --id-prefix " + rules.ShellWord(id)
-}
-
-// mayPruneOthers reports whether a prune by the kind of p, and by its ID as a prefix, may also delete another
-// process. It assumes so if there are too many to check.
-func (s *state) mayPruneOthers(p *process) (may bool) {
-	const mostChecked = 200
-	checked := 0
-	s.processes.Ascend(p.id+"\x00", func(id string, other *process) bool {
-		if !strings.HasPrefix(id, p.id) {
-			return false
-		}
-		checked++
-		may = checked > mostChecked || other.ended() && other.common.Identity.Kind == p.common.Identity.Kind
-		return !may
-	})
-	return may
+	prune := "holdfast process prune --older-than 0s --kind " + rules.ShellWord(p.common.Identity.Kind) + " --id-prefix " + rules.ShellWord(id)
+	return text + ", or delete it, along with any finished process of its kind whose ID begins with its name: " + prune
 }

@@ -54,18 +54,13 @@ func TestLeaseClaim_NamesTheCureForACanceledLock(t *testing.T) {
 	d.claim(longerName, "host-a")
 }
 
-func TestLeaseClaim_AdvisesNoPruneThatDoesHarm(t *testing.T) {
-	for harm, arrange := range map[string]func(*desk){
-		"deletes another process": func(d *desk) { d.must("job", "cancel", "--force", longerName) },
-		"deletes a live lease":    func(d *desk) { d.claim(lockName, "host-b") },
-	} {
-		d := newDeskWithLocks(t)
-		arrange(d)
-		d.must("job", "cancel", "--force", lockName)
-		advice := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m").stderr
-		if strings.Contains(advice, "prune") || !strings.Contains(advice, "use another name") {
-			t.Errorf("a prune %s, and the advice is: %s", harm, advice)
-		}
+func TestLeaseClaim_AdvisesNoPruneOfALiveLease(t *testing.T) {
+	d := newDeskWithLocks(t)
+	d.claim(lockName, "host-b")
+	d.must("job", "cancel", "--force", lockName)
+	advice := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m").stderr
+	if strings.Contains(advice, "prune") || !strings.Contains(advice, "stop its last holder") {
+		t.Errorf("the advice is: %s", advice)
 	}
 }
 
