@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -133,11 +134,13 @@ type fakeNode struct {
 	closed *atomic.Int32
 }
 
-func (f fakeNode) AwaitLeader(context.Context) error  { return nil }
-func (f fakeNode) Addr() string                       { return f.config.Addr }
-func (f fakeNode) HTTPAddr() string                   { return f.config.HTTPAddr }
-func (f fakeNode) Close(context.Context) error        { f.closed.Add(1); return nil }
-func (f fakeNode) CloseAndWait(context.Context) error { return nil }
+func (f fakeNode) AwaitLeader(context.Context) error { return nil }
+func (f fakeNode) Addr() string                      { return f.config.Addr }
+func (f fakeNode) HTTPAddr() string                  { return f.config.HTTPAddr }
+func (f fakeNode) Close(context.Context) error       { f.closed.Add(1); return nil }
+
+// CloseAndWait fails, as it does if Raft does not stop in time.
+func (f fakeNode) CloseAndWait(context.Context) error { return errors.New("raft has not stopped yet") }
 
 func TestServeAndDev_NodeExit(t *testing.T) {
 	base, err := localcluster.FreePorts(1, httpPortOffset, httpPortOffset+1)
@@ -159,6 +162,8 @@ func TestServeAndDev_NodeExit(t *testing.T) {
 		{"a signal ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return nil }, cmdline.ExitOK, 1, "stopped"},
 		{"a node that cannot go on ends serve", serve, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, cmdline.ExitError, 1,
 			`error="the disk is gone" next="acknowledged writes are safe`},
+		{"a displaced node that does not stop ends serve", serve, func(c node.Config, _ func()) error { c.Fatal(cluster.ErrDisplaced); return nil }, cmdline.ExitError, 0,
+			"raft has not stopped yet"},
 		{"a node that does not start ends serve", serve, func(node.Config, func()) error { return diskError }, cmdline.ExitError, 0, "the disk is gone"},
 		{"a signal before the start ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return context.Canceled }, cmdline.ExitOK, 0, ""},
 		{"a signal ends dev with success", dev, func(_ node.Config, stop func()) error { stop(); return nil }, cmdline.ExitOK, 2, ""},

@@ -39,7 +39,7 @@ func (n *Node) Close(ctx context.Context) error {
 }
 
 // CloseAndWait is like [Node.Close], but also waits for a Raft that is slow to stop. Call it if this process
-// will reuse or delete the data directory.
+// may open the data directory again.
 func (n *Node) CloseAndWait(ctx context.Context) error {
 	if err := n.Close(ctx); err != nil {
 		return err

@@ -2,6 +2,7 @@
 package nodecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,16 +134,14 @@ func (g *group) serveOnce(ctx context.Context, config node.Config, log *slog.Log
 	}
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	if err := n.Close(closeCtx); err != nil && (failure == nil || errors.Is(failure, cluster.ErrDisplaced)) {
+	if errors.Is(failure, cluster.ErrDisplaced) {
+		// The restart opens the same data directory.
+		return cmp.Or(n.CloseAndWait(closeCtx), failure)
+	}
+	if err := n.Close(closeCtx); err != nil && failure == nil {
 		return err
 	}
 	switch {
-	case errors.Is(failure, cluster.ErrDisplaced):
-		if n.CloseAndWait(ctx) != nil {
-			// Canceled before the restart.
-			return nil
-		}
-		return failure
 	case needsOperator(failure):
 		return cmdline.ExitStatus(cmdline.ExitRemoved)
 	case failure != nil:
