@@ -72,12 +72,30 @@ var workaroundMutants = []mutant{
 	},
 	{
 		name: "raft-612", fault: "disk-error", symptom: "a follower does not catch up",
-		edits: []variant.Edit{{
-			File: "cluster/raft_transport.go",
-			Old:  "AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {",
-			New: `AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-				if removed("raft-612") { return w.Transport.AppendEntriesPipeline(id, target) }`,
-		}},
+		edits: []variant.Edit{
+			{
+				File: "cluster/raft_transport.go",
+				Old:  "AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {",
+				New: `AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+					if removed("raft-612") {
+						pipeline, err := w.Transport.AppendEntriesPipeline(id, target)
+						return storedPipeline{pipeline, w}, err
+					}`,
+			},
+			// A plain pipeline would add the bug of unsynced-leader too, whose symptom ends half of the runs.
+			{File: "cluster/stored_pipeline.go", New: `package cluster
+				import "github.com/hashicorp/raft"
+				type storedPipeline struct {
+					raft.AppendPipeline
+					transport *watchedTransport
+				}
+				func (p storedPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+					if sent := len(args.Entries); sent > 0 {
+						if err := p.transport.log.awaitStored(args.Entries[sent-1].Index); err != nil { return nil, err }
+					}
+					return p.AppendPipeline.AppendEntries(args, resp)
+				}`},
+		},
 	},
 	{
 		name: "raft-503", fault: "disk-stall", symptom: "no write succeeds for .*(is stalled|broken-disk)",
