@@ -94,6 +94,7 @@ func (p *process) removing(last uint64) {
 	defer known.mu.Unlock()
 	if end := known.ends[p.id]; last >= end.index {
 		known.ends[p.id] = logEnd{truncations: end.truncations + 1}
+		p.truncated.Store(new(time.Now()))
 	}
 }
 
@@ -179,6 +180,10 @@ func (p *process) deniedPreVote(voterID string, request *raft.RequestPreVoteRequ
 	}
 	var last raft.Log
 	if index, err := voter.log.LastIndex(); err != nil || voter.log.GetLog(index, &last) != nil {
+		return
+	}
+	// The voter's log may have been the longer one when the request arrived.
+	if truncated := voter.truncated.Load(); truncated != nil && !truncated.Before(sent) {
 		return
 	}
 	isAhead := last.Term > request.LastLogTerm || last.Term == request.LastLogTerm && last.Index > request.LastLogIndex

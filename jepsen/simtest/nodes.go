@@ -50,8 +50,8 @@ type process struct {
 	log        logStore
 	transport  raftTransport
 	started    time.Time
-	// tookOver is when the process last began to lead, or nil.
-	tookOver atomic.Pointer[time.Time]
+	// tookOver is when the process last began to lead, and truncated when it last removed the end of its log, or nil.
+	tookOver, truncated atomic.Pointer[time.Time]
 	// mayExit is set by a fault that a watchdog should respond to.
 	mayExit atomic.Bool
 	// hasSmallQuota means that the state may exceed the quota of this process.
