@@ -23,6 +23,7 @@ func TestTheBacklogHasEveryFinish(t *testing.T) {
 		h := newHarness(t, seen)
 		h.raiseFormat(t, fsm.NewestFormat)
 		h.run(t, &fsm.RegisterArchive{ID: "a"})
+		h.hidesArchive = true
 		h.ids, h.generators, h.weighted = treeIDs, treeGenerators, weighted(treeGenerators)
 		var backlog []registry.Finish
 		check := func(t *rapid.T) {

@@ -48,7 +48,9 @@ func (h *harness) retentionCall(t *rapid.T, id string) *call {
 			return h.proposed(ctx, &fsm.RemoveRetention{})
 		})
 	}
-	body := &fsm.PruneProcesses{Outlived: true, WhenFull: h.position().Format >= 6 && rapid.Bool().Draw(t, "full")}
+	// A deletion that makes room waits for the archive, so the model must know of that.
+	full := h.position().Format >= 6 && rapid.Bool().Draw(t, "full") && !h.hidesArchive
+	body := &fsm.PruneProcesses{Outlived: true, WhenFull: full}
 	for _, id := range h.ended() {
 		body.Processes = append(body.Processes, fsm.Prunable{ProcessID: id, Revision: h.model.Processes[id].Revision})
 	}

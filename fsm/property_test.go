@@ -40,6 +40,8 @@ type harness struct {
 	// generators are a field, since some of them draw from all.
 	generators []generator
 	weighted   []int
+	// hidesArchive means that the machine has an archive of which the model does not know.
+	hidesArchive bool
 
 	records []record
 	saved   []saved
