@@ -47,6 +47,8 @@ func (c *Client) askedForWork(err error, answer any) {
 	switch answer := answer.(type) {
 	case registry.ProcessLeaseClaimOutcome:
 		granted = append(granted, answer.Acquired)
+	case registry.LockOutcome:
+		granted = append(granted, answer.Acquired)
 	case []registry.ClaimedProcess:
 		for i := range answer {
 			granted = append(granted, &answer[i].Lease)

@@ -248,6 +248,32 @@ func (c *Client) CompleteProcessLease(ctx context.Context, completion registry.P
 	return c.call(ctx, "CompleteProcessLease", wire.CompleteProcessLeaseRequest(completion), new(pb.CompleteProcessLeaseResponse))
 }
 
+// AcquireLock claims the lease of a lock when the caller's turn has come, first come first served.
+// One call waits only briefly, so a waiter repeats it with the place that it has returned.
+//
+// Errors: InvalidArgument (also if the name is the ID of a job), TooLarge, NotFound, Terminal,
+// AlreadyExists (another process has the ID of a slot), Overloaded, Unsupported (a temporary lock
+// needs storage format 7), and those of RegisterProcess.
+func (c *Client) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
+	return ask(ctx, c, "AcquireLock", wire.AcquireLockRequest(request), new(pb.AcquireLockResponse), wire.AcquireLockResult)
+}
+
+// ListLocks returns a page of locks with their holders and waiters, by name ascending. It also lists
+// any other unfinished [registry.ExternallyOwned] process that has had a lease.
+//
+// Errors: InvalidArgument (also if another kind of process has the filter's name), TooLarge.
+func (c *Client) ListLocks(ctx context.Context, filter registry.LockFilter, page registry.PageRequest) (registry.Page[registry.LockStatus], error) {
+	return ask(ctx, c, "ListLocks", wire.ListLocksRequest(filter, page), new(pb.ListLocksResponse), wire.ListLocksResult)
+}
+
+// AwaitLockChanges waits up to waitMs, and at most [registry.MaxClaimWaitMs], until one of those locks has
+// gained, lost or changed its holder after the cursor. Start with the empty cursor.
+//
+// Errors: InvalidArgument, TooLarge, Overloaded.
+func (c *Client) AwaitLockChanges(ctx context.Context, filter registry.LockFilter, cursor string, waitMs uint64) (registry.LockChanges, error) {
+	return ask(ctx, c, "AwaitLockChanges", wire.AwaitLockChangesRequest(filter, cursor, waitMs), new(pb.AwaitLockChangesResponse), wire.AwaitLockChangesResult)
+}
+
 // ClaimNext atomically leases ready processes and returns them in dispatch order: highest
 // priority first, and oldest first within a priority. If WaitMs is set, it long-polls until a
 // process is ready, and returns an empty list on timeout.

@@ -137,6 +137,18 @@ var plainMethods = []methodCase{
 		return c.CheckFence(ctx, wiretest.Full[string](1), wiretest.Full[uint64](2))
 	},
 		wire.CheckFenceRequest(wiretest.Full[string](1), wiretest.Full[uint64](2)), wire.CheckFenceResponse(wiretest.Full[registry.FenceStatus](9)), wiretest.Full[registry.FenceStatus](9)},
+	{"AcquireLock", func(ctx context.Context, c *Client) (any, error) {
+		return c.AcquireLock(ctx, wiretest.Full[registry.LockRequest](1))
+	},
+		wire.AcquireLockRequest(wiretest.Full[registry.LockRequest](1)), wire.AcquireLockResponse(wiretest.Full[registry.LockOutcome](9)), wiretest.Full[registry.LockOutcome](9)},
+	{"ListLocks", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListLocks(ctx, wiretest.Full[registry.LockFilter](1), wiretest.Full[registry.PageRequest](2))
+	},
+		wire.ListLocksRequest(wiretest.Full[registry.LockFilter](1), wiretest.Full[registry.PageRequest](2)), wire.ListLocksResponse(wiretest.Full[registry.Page[registry.LockStatus]](9)), wiretest.Full[registry.Page[registry.LockStatus]](9)},
+	{"AwaitLockChanges", func(ctx context.Context, c *Client) (any, error) {
+		return c.AwaitLockChanges(ctx, wiretest.Full[registry.LockFilter](1), wiretest.Full[string](2), wiretest.Full[uint64](3))
+	},
+		wire.AwaitLockChangesRequest(wiretest.Full[registry.LockFilter](1), wiretest.Full[string](2), wiretest.Full[uint64](3)), wire.AwaitLockChangesResponse(wiretest.Full[registry.LockChanges](9)), wiretest.Full[registry.LockChanges](9)},
 	{"ClaimNext", func(ctx context.Context, c *Client) (any, error) {
 		return c.ClaimNext(ctx, wiretest.Full[registry.ClaimNextRequest](1))
 	},

@@ -172,6 +172,14 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 	if err != nil {
 		return nil, err
 	}
+	if err := l.keep(ctx, granted, sent); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// keep starts to renew a lease that was granted to a request from the time sent.
+func (l *Lease) keep(ctx context.Context, granted registry.ProcessLease, sent time.Duration) error {
 	l.lease, l.sent = granted, sent
 	l.key = claimKey{granted.ProcessID, granted.Owner.OwnerID, granted.Owner.IncarnationID}
 	handles.beginClaim(l)
@@ -179,7 +187,7 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 		renewal := l.renew(withAttemptTimeout(ctx, l.renewEvery))
 		if renewal.err != nil {
 			l.discard(renewal.err)
-			return nil, renewal.err
+			return renewal.err
 		}
 		l.recordRenewal(renewal, 0)
 	}
@@ -189,9 +197,8 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 	}
 	if err != nil {
 		l.discard(err)
-		return nil, err
 	}
-	return l, nil
+	return err
 }
 
 // Clock returns the monotonic clock that measures the trust window of r's leases. For a [Client] it
@@ -215,6 +222,13 @@ func newLease(ctx context.Context, r registry.Registry, ttl time.Duration, opts 
 	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
 		return nil, err
 	}
+	if o.lock != (lockOptions{}) {
+		return nil, invalid("opts", "WithMaxWait, WithOwnerName, WithTemporary, WithKind and WithSlots apply only to client.Lock")
+	}
+	return newHandle(ctx, r, o), nil
+}
+
+func newHandle(ctx context.Context, r registry.Registry, o leaseOptions) *Lease {
 	l := &Lease{leaseOptions: o, registry: r, lifetime: context.Background(), clock: Clock(r), logger: noLogger}
 	if c, ok := r.(*Client); ok {
 		l.lifetime, l.logger = c.ctx, c.options.logger
@@ -223,7 +237,7 @@ func newLease(ctx context.Context, r registry.Registry, ttl time.Duration, opts 
 	l.releaseLock = make(chan struct{}, 1)
 	// Call options of the claim, such as a request ID, must not apply to the work.
 	l.ctx, l.cancel = context.WithCancelCause(registry.WithOptions(ctx, registry.CallOptions{}))
-	return l, nil
+	return l
 }
 
 // Context returns the context for work done under the lease. It is canceled when the handle is

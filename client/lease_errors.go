@@ -64,12 +64,16 @@ func (l *Lease) endedByOther() *leaseError {
 // BusyError is returned by a claim when another owner holds the lease. It is not a
 // [*registry.Error], because contention is a normal outcome of a claim.
 type BusyError struct {
-	// Holder is the other owner's lease. Each renewal extends its expiry.
+	// Holder is the other owner's lease. Each renewal extends its expiry. If [Lock] has found the lock
+	// free, but kept for a waiter that came earlier, only ProcessID is set.
 	Holder registry.ProcessLease
 }
 
 func (e *BusyError) Error() string {
 	owner := e.Holder.Owner
+	if owner.OwnerID == "" {
+		return fmt.Sprintf("other waiters are ahead for lock `%s`: wait for it, or try again later", e.Holder.ProcessID)
+	}
 	return fmt.Sprintf("process `%s` is leased to owner %q (incarnation %q) with fencing token %d: claim it again after the lease is released or expires",
 		e.Holder.ProcessID, owner.OwnerID, owner.IncarnationID, e.Holder.FencingToken)
 }

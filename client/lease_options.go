@@ -14,6 +14,7 @@ type leaseOptions struct {
 	timings
 	// reclaim takes the lease over from a dead holder.
 	reclaim bool
+	lock    lockOptions
 }
 
 // timings holds the durations that govern a lease.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"reflect"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
@@ -17,26 +19,28 @@ import (
 // the ID of a process, which Lock registers if it is missing. Jobs are processes too, so
 // give the names of locks a prefix, such as "locks/". Unlock with [Lease.Release].
 //
-// Each call is a new incarnation, whose owner ID is the host name. So Lock also excludes the other
-// goroutines of this program, and is not reentrant. Waiters read the lease four to eight times a
-// second, and get the lock in no particular order: a holder that locks again at once usually wins.
-// While the cluster is unreachable, Lock logs a warning and keeps waiting.
+// Waiters get the lock in the order of their arrival. Each call is a new incarnation, so Lock also
+// excludes the other goroutines of this program, and is not reentrant. While the cluster is
+// unreachable, Lock logs a warning and keeps waiting. If r is a wrapper, even one that embeds a
+// [Client], or if the cluster is older than 0.7, Lock polls, and gets the lock in no particular order.
 //
 // Call Release even after the lease is lost. No lease expires during an outage, so the lock would
 // otherwise stay taken for up to a TTL afterwards. A [Client] repeats a failed release in the
 // background.
 //
-// ttl and opts are as for [Client.Claim]. ctx is also the parent of [Lease.Context], so its deadline
+// ttl and opts are as for [Client.Claim]. Only Lock takes [WithMaxWait], [WithOwnerName], [WithTemporary],
+// [WithKind] and [WithSlots]. ctx is also the parent of [Lease.Context], so its deadline
 // limits the work as well as the wait. A lease that is granted after ctx is done is released in
 // the same way.
 //
-// Errors: one that matches ctx.Err(), [registry.ErrInvalidArgument], also if the name is the ID of an
-// unfinished job, [registry.ErrTerminal] if the process has finished, and [registry.ErrNoLeader] if r
-// is a [Client] that was closed. A new lock can also get the errors of a registration, as when the
-// state is full. It stays registered after its release, so use a bounded set of names.
+// Errors: one that matches ctx.Err(), [*BusyError] with WithMaxWait, [registry.ErrInvalidArgument], also
+// if the name is the ID of an unfinished job, [registry.ErrTerminal] if the process has finished, and
+// [registry.ErrNoLeader] if r is a [Client] that was closed. A new lock can also get the errors of a
+// registration, as when the state is full. It stays registered after its release, so use a bounded set
+// of names, or WithTemporary.
 func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	options, err := newLeaseOptions(ttl, opts)
-	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
+	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err, options.lock.check()); err != nil {
 		return nil, err
 	}
 	// One request ID cannot serve several claims, and a stale read could hide a release.
@@ -47,35 +51,13 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	if isClient {
 		defer context.AfterFunc(c.ctx, stop)()
 	}
-
-	warn := func(err error) {
-		warningLogger(r).Warn("failed to acquire lock; will retry", "lock", name, "error", err)
-	}
-	host, _ := simhook.Hostname()
-	owner := LocalOwner(cmp.Or(host, "unknown"))
-	mayTakeFrom := func(holder registry.LeaseOwnerIdentity) bool {
-		return holder.SameIncarnation(owner) || options.reclaim && JudgeHolder(holder, owner) == registry.VerdictDead
-	}
 	var lease *Lease
-	maybeGranted := false
-	claim := func() (err error) {
-		lease, err = Claim(ctx, r, name, owner, ttl, opts...)
-		if errors.Is(err, registry.ErrNotFound) {
-			// The lock was deleted meanwhile, or its registration was rejected and now gives the reason.
-			if err := locks.Register(ctx, r, name); err != nil {
-				return err
-			}
-			lease, err = Claim(ctx, r, name, owner, ttl, opts...)
-		}
-		if errors.As(err, new(*BusyError)) {
-			return locks.ErrHeld
-		}
-		maybeGranted = maybeGranted || err == nil || !registry.IsDefinite(err) || errors.Is(err, ErrLeaseLost)
-		return err
+	waiter := newWaiter(r, name, options)
+	waiter.Keep = func(granted registry.ProcessLease, sent time.Duration) error {
+		lease = newHandle(ctx, r, options)
+		return lease.keep(ctx, granted, sent)
 	}
-	if err = locks.RejectJob(waiting, r, name, warn); err == nil {
-		err = locks.Wait(waiting, r, name, mayTakeFrom, claim, warn)
-	}
+	err = waiter.Wait(waiting)
 	switch {
 	case err == nil && ctx.Err() == nil:
 		lease.lockedBy = c
@@ -86,22 +68,68 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	case waiting.Err() != nil && ctx.Err() == nil:
 		return nil, errClientClosed
 	}
-	if maybeGranted {
-		release := func(ctx context.Context) error { return releaseIfHeld(ctx, r, name, owner) }
+	if waiter.MaybeGranted {
 		ctx, cancel := withGrace(ctx)
 		defer cancel()
-		if failed := release(ctx); isClient && retry.Transient(failed) {
-			c.releaseLater(release)
+		if failed := waiter.Abandon(ctx); isClient && retry.Transient(failed) {
+			c.releaseLater(waiter.Abandon)
 		}
+	}
+	if held, ok := errors.AsType[*locks.HeldError](err); ok {
+		return nil, &BusyError{Holder: *cmp.Or(held.Holder, &registry.ProcessLease{ProcessID: name})}
 	}
 	return nil, err
 }
 
-// releaseIfHeld releases a lease that has no handle.
-func releaseIfHeld(ctx context.Context, r registry.Registry, name string, owner registry.LeaseOwnerIdentity) error {
-	held, err := r.GetProcessLease(ctx, name)
-	if err != nil || held == nil || !held.Owner.SameIncarnation(owner) {
-		return err
+func newWaiter(r registry.Registry, name string, o leaseOptions) *locks.Waiter {
+	host, _ := simhook.Hostname()
+	owner := LocalOwner(cmp.Or(o.lock.ownerName, host, "unknown"))
+	waiter := &locks.Waiter{Registry: r, Queue: queueOf(r), Limit: locks.NoLimit, Clock: Clock(r)}
+	waiter.Request = registry.LockRequest{
+		Name: name, Owner: owner, TTLMs: o.ttlMs(), WaitMs: min(uint64(o.renewEvery.Milliseconds()), registry.MaxLockWaitMs),
+		Register: true, Kind: o.lock.kind, Temporary: o.lock.temporary,
 	}
-	return r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: held.LeaseToken})
+	if o.lock.maxWait != nil {
+		waiter.Limit = *o.lock.maxWait
+	}
+	if o.lock.slots != nil {
+		waiter.Request.Slots = uint32(*o.lock.slots)
+	}
+	if o.reclaim {
+		waiter.IsDead = func(holder registry.LeaseOwnerIdentity) bool {
+			return JudgeHolder(holder, owner) == registry.VerdictDead
+		}
+	}
+	waiter.Failed = func(err error) bool {
+		warningLogger(r).Warn("failed to acquire lock; will retry", "lock", name, "error", err)
+		return true
+	}
+	return waiter
+}
+
+// queueOf returns nil unless r is one of this module's own registries. A wrapper that embeds one has
+// AcquireLock too, but that call would bypass its overrides: one that prefixes IDs would have two holders.
+func queueOf(r registry.Registry) registry.Locks {
+	queue, ok := r.(registry.Locks)
+	of := reflect.TypeOf(r)
+	if !ok || of.Kind() != reflect.Pointer {
+		return nil
+	}
+	// The other types are compared by name, because a client must not link a server.
+	module := strings.TrimSuffix(reflect.TypeFor[Client]().PkgPath(), "client")
+	switch of.Elem().PkgPath() + "." + of.Elem().Name() {
+	case module + "client.Client", module + "registry/memory.Registry", module + "cluster.Node":
+		return queue
+	}
+	return nil
+}
+
+// Slot returns the number of the slot, from 0, that [Lock] has acquired with [WithSlots]. It returns 0 for
+// any other lease.
+func (l *Lease) Slot() int {
+	if l.lock.slots == nil {
+		return 0
+	}
+	_, slot, _ := rules.ParseSlotID(l.key.processID)
+	return slot
 }

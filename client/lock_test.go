@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -55,6 +54,17 @@ func (r prefixesLocks) GetProcessLease(ctx context.Context, id string) (*registr
 
 func (r prefixesLocks) ClaimProcessLease(ctx context.Context, id string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
 	return r.Registry.ClaimProcessLease(ctx, "locks/"+id, owner, ttlMs)
+}
+
+// deniesReclaims counts the reclaims, and responds as if the holder had other credentials.
+type deniesReclaims struct {
+	*faultyRegistry
+	count *int
+}
+
+func (r deniesReclaims) ReclaimProcessLease(_ context.Context, _ string, _ registry.LeaseOwnerIdentity, held registry.ProcessLease, _ registry.HolderVerdict, _ uint64) (registry.ProcessLeaseClaimOutcome, error) {
+	*r.count++
+	return registry.ProcessLeaseClaimOutcome{Busy: &held}, nil
 }
 
 func TestLock(t *testing.T) {
@@ -99,12 +109,10 @@ func TestLock(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*ttl)
 		defer cancel()
 		claims := 0
-		claim := func() error {
-			claims++
-			return locks.ErrHeld
-		}
-		anyHolder := func(registry.LeaseOwnerIdentity) bool { return true }
-		err := locks.Wait(ctx, r, "nightly", anyHolder, claim, func(err error) { t.Error(err) })
+		options, _ := newLeaseOptions(ttl, nil)
+		waiter := newWaiter(deniesReclaims{r, &claims}, "nightly", options)
+		waiter.IsDead = func(registry.LeaseOwnerIdentity) bool { return true }
+		err := waiter.Wait(ctx)
 		if !errors.Is(err, context.DeadlineExceeded) || claims != 1 {
 			t.Errorf("%d claims, and the error is %v", claims, err)
 		}

@@ -204,9 +204,13 @@ func (c *Client) giveUp(ctx context.Context, state *retryState, final error, inv
 	if !state.mayGrant() || ctx.Err() == nil || state.ticket == nil || registry.IsDefinite(final) {
 		return final
 	}
+	cause := ctx.Err()
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
 	outcome, err := c.settle(ctx, state)
+	if err == nil && !outcome.Done && state.call.Name == "AcquireLock" { // so that Lock need not look for a grant
+		return &endedError{registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was interrupted while waiting for the lock: nothing was changed"), cause}
+	}
 	if err != nil || !outcome.Done {
 		return final
 	}
@@ -239,7 +243,7 @@ func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, reque
 	}
 	defer cancel()
 	if !abandonBy.IsZero() {
-		stop := c.monitor(ctx, to, wait > 0, func() {
+		stop := c.monitor(ctx, to, normalSilence(call, wait), func() {
 			if time.Now().Before(abandonBy) {
 				cancel()
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 // This file leaves a node that has frozen or is cut off, before any timeout passes. A slow call alone
@@ -57,19 +58,28 @@ func isCutOff(answer registry.AnswerInfo) bool {
 	return answer.LeaderID == "" && answer.LastContactMs >= 1000
 }
 
+// normalSilence returns how long a call that may wait so long hears nothing before its node is probed.
+func normalSilence(call *wire.Call, wait time.Duration) time.Duration {
+	switch {
+	case wait == 0:
+		return callSilence
+	case call.Name == "AcquireLock": // a waiter that is late at a new leader loses its place
+		return min(wait+callSilence, pollSilence)
+	}
+	return pollSilence
+}
+
 // monitor watches a node while a call waits for it, until ctx is done, and calls abandon if the node
-// is gone. The caller calls stop when the call has ended. A quick call thus needs no goroutine.
-func (c *Client) monitor(ctx context.Context, to *target, longPoll bool, abandon func()) (stop func()) {
+// is gone. limit is the silence after which the node is probed. The caller calls stop when the call
+// has ended. A quick call thus needs no goroutine.
+func (c *Client) monitor(ctx context.Context, to *target, limit time.Duration, abandon func()) (stop func()) {
 	if c.options.anonymous() {
 		return func() {}
 	}
-	limit, first := callSilence, callSilence
-	if longPoll {
-		limit = pollSilence
-		// After a failure, the poll may have gone straight to the node that is gone.
-		if to.isConnected() && !c.targets.troubleAt.isWithin(pollSilence) {
-			first = pollSilence
-		}
+	first := callSilence
+	// After a failure, a long poll may have gone straight to the node that is gone.
+	if limit > first && to.isConnected() && !c.targets.troubleAt.isWithin(pollSilence) {
+		first = limit
 	}
 	forget := context.AfterFunc(to.gone, abandon)
 	timer := time.AfterFunc(first, func() {

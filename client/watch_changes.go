@@ -160,7 +160,7 @@ func (w *ChangeWatch) serve(ctx context.Context, to *target, after *registry.Cha
 	limit := w.client.options.streamSilence
 	silence := time.AfterFunc(limit, func() { cancel(errSilent) })
 	defer silence.Stop()
-	defer w.client.monitor(ctx, to, true, func() { cancel(errGone) })()
+	defer w.client.monitor(ctx, to, pollSilence, func() { cancel(errGone) })()
 	stream, err := pb.NewWatchesClient(to.conn).WatchChanges(ctx, request)
 	for err == nil {
 		var response *pb.WatchChangesResponse

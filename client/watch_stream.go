@@ -223,7 +223,7 @@ func (s *watchStream) serve(to *target) *registry.Error {
 	limit := s.client.options.streamSilence
 	silence := time.AfterFunc(limit, func() { cancel(errSilent) })
 	defer silence.Stop()
-	defer s.client.monitor(ctx, to, true, func() { cancel(errGone) })()
+	defer s.client.monitor(ctx, to, pollSilence, func() { cancel(errGone) })()
 	stream, err := pb.NewWatchesClient(to.conn).WatchEvents(ctx)
 	if err != nil {
 		return streamError(ctx, err)

@@ -41,10 +41,7 @@ func (n *Node) checkToken(ctx context.Context, v fsm.View) error {
 	if caller == nil || caller.TokenID == "" || v.TokenValid(caller.TokenID, n.config.Clock.WallMs()) {
 		return nil
 	}
-	if rules.IsPerson(caller) {
-		return rules.ErrSignInLost()
-	}
-	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired or was revoked")
+	return rules.ErrTokenLost(caller)
 }
 
 // AnswerAs returns [Config.AnswerAs].

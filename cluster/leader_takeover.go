@@ -60,8 +60,9 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 	}
 	r := &leadership{
 		term: term, clock: newLeaderClock(n.config.Clock, result.ClockMs), began: time.Now(), ended: make(chan struct{}), formatTried: make(chan struct{}),
-		queue: make(chan *proposal, n.config.queue), overloaded: n.metrics.overloaded,
+		queue: make(chan *proposal, n.config.queue), overloaded: n.metrics.overloaded, turnsDue: make(chan struct{}, 1),
 	}
+	r.locks = n.newLockQueues(r)
 	n.workers.reset(n.config.Clock.BootMs())
 	r.confirms = readindex.New(readindex.Config{
 		Self: raft.ServerID(n.config.ID), Term: term, Ended: r.ended, Servers: n.raft.servers,
@@ -81,7 +82,7 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 	records := &recorder{env: n.env, replica: n.replica, rollback: n.rollback, handshakes: n.handshakes, propose: n.proposeEntry, statusOf: n.statusOf}
 	n.background.Go(func() { records.run(ctx) })
 	begun()
-	p := &proposer{env: n.env, raft: n.raft, replica: n.replica, notices: n.notices, notLeader: n.leader.notLeader, leadership: r, refusing: stopwatch{step: 2 * tickInterval}}
+	p := &proposer{env: n.env, raft: n.raft, replica: n.replica, quota: n.quota, notices: n.notices, notLeader: n.leader.notLeader, leadership: r, refusing: stopwatch{step: 2 * tickInterval}}
 	p.run()
 }
 

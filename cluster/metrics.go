@@ -30,6 +30,7 @@ type metrics struct {
 	lag            *prometheus.GaugeVec
 	lagSeconds     *prometheus.GaugeVec
 
+	lockWaitSeconds  prometheus.Histogram
 	corruptSnapshots prometheus.Gauge
 	replay           *replayMetrics
 	usage            *usageMetrics
@@ -70,6 +71,7 @@ func newMetrics() *metrics {
 		lagSeconds: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "holdfast_follower_lag_seconds", Help: "Age of the oldest committed log entry that a peer lacks, as seen by the leader.",
 		}, []string{"peer"}),
+		lockWaitSeconds: histogram("lock_wait_seconds", "Time from a waiter's arrival in the queue until it got the lock.", prometheus.ExponentialBuckets(0.001, 4, 12)),
 		corruptSnapshots: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_snapshot_corrupt", Help: "Stored snapshots that failed their last verification.",
 		}),
@@ -86,7 +88,7 @@ func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.batchCommands, m.batchBytes, m.commitSeconds, m.applySeconds, m.appendSeconds, m.barrierSeconds,
 		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.installs, m.alarms, m.lag, m.lagSeconds, m.corruptSnapshots,
-		m.replay.timeouts, m.replay.divergences, m.usage.charged,
+		m.replay.timeouts, m.replay.divergences, m.usage.charged, m.lockWaitSeconds,
 	}
 }
 
@@ -177,6 +179,8 @@ var gauges = []gauge{
 	newGauge("processes_running", "Unfinished processes.", func(r *reading) float64 { return float64(r.counts.Running) }),
 	newGauge("budgets_exhausted", "Budgets that steps are waiting to have raised.", func(r *reading) float64 { return float64(len(r.node.replica.exhaustedBudgets())) }),
 	newGauge("leases_live", "Held leases that have not expired.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),
+	newGauge("locks_held", "Live leases of locks and other externally owned processes.", func(r *reading) float64 { return float64(r.counts.HeldLocks) }),
+	newGauge("lock_waiters", "Waiters in the queues of all locks; 0 on a follower.", func(r *reading) float64 { return float64(nodeLog{r.node}.LockQueues().Waiters()) }),
 	newGauge("leases_expired", "Expired leases that still name a holder.", func(r *reading) float64 { return float64(r.counts.HeldLeases - r.counts.LiveLeases) }),
 }
 

@@ -91,6 +91,7 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 	if err := n.checkSeen(ctx, &c); err != nil {
 		return nil, err
 	}
+	p.releases, _ = c.Body.(*fsm.CompleteProcessLease)
 	p.replayCounters = n.metrics.replay.countersOf(n.replica.machine, &c)
 	if proceed := n.inviteClaim(&c); proceed != nil {
 		p.invites = true

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/writegroup"
+	"github.com/holdfast-registry/holdfast/internal/lockqueue"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -44,6 +45,9 @@ type leadership struct {
 	confirms *readindex.Confirmer
 	// formatTried is closed after this leader's first attempt to upgrade the format.
 	formatTried chan struct{}
+	// locks has the waiters of locks, which signal turnsDue when the proposer must ask for their turns.
+	locks    *lockqueue.Queues
+	turnsDue chan struct{}
 
 	mu sync.Mutex
 	// paused rejects proposals during a leadership transfer.
@@ -63,6 +67,8 @@ type proposal struct {
 	alone bool
 	// claims is set for a ClaimNext, and invites for a registration that one is about to follow.
 	claims, invites bool
+	// releases is set for the release of a lease, which a waiter's claim may follow.
+	releases *fsm.CompleteProcessLease
 	// byPerson is set if the command's caller has signed in with an ID token.
 	byPerson bool
 	// group is set for the first write of a group's member.
@@ -114,11 +120,8 @@ func (p *proposal) giveUp() bool {
 func (r *leadership) enqueue(p *proposal, notLeader func() *registry.Error) *registry.Error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed {
-		return notLeader()
-	}
-	if r.paused {
-		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "leadership transfer in progress: nothing was changed, try again")
+	if rejection := r.rejection(notLeader); rejection != nil {
+		return rejection
 	}
 	select {
 	case r.queue <- p:
@@ -128,6 +131,24 @@ func (r *leadership) enqueue(p *proposal, notLeader func() *registry.Error) *reg
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
 			"the leader's queue is full with %d writes: nothing was changed, try again in %d ms", cap(r.queue), retryHintMs)
 	}
+}
+
+// checkOpen returns why no write may be proposed now, or nil.
+func (r *leadership) checkOpen(notLeader func() *registry.Error) *registry.Error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rejection(notLeader)
+}
+
+// rejection is checkOpen for a caller that holds the mutex.
+func (r *leadership) rejection(notLeader func() *registry.Error) *registry.Error {
+	if r.closed {
+		return notLeader()
+	}
+	if r.paused {
+		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "leadership transfer in progress: nothing was changed, try again")
+	}
+	return nil
 }
 
 // end closes the queue and fails the queued proposals with NotLeader.
@@ -157,6 +178,7 @@ type proposer struct {
 	*env
 	raft       *localRaft
 	replica    *replica
+	quota      *stateQuota
 	notices    *raftfix.CommitNotifier
 	notLeader  func() *registry.Error
 	leadership *leadership
@@ -165,8 +187,11 @@ type proposer struct {
 	refusing stopwatch
 	commands []byte
 	batch    []*proposal
-	// held is a proposal that did not fit into the previous batch.
-	held *proposal
+	turns    []turnInFlight
+	// held is a proposal that did not fit into the previous batch. heldByTurns means that this batch had
+	// only turns, so the next one must not begin with any.
+	held        *proposal
+	heldByTurns bool
 }
 
 // run proposes until the leadership ends.
@@ -174,23 +199,26 @@ func (p *proposer) run() {
 	silence := time.NewTimer(p.config.tick)
 	defer silence.Stop()
 	for {
-		next, before, proposed, moved := p.held, p.replica.position().LeaseTimeMs, true, true
+		next, before, moved, onlyTurns := p.held, p.replica.position().LeaseTimeMs, true, false
 		p.held = nil
 		if next == nil {
 			select {
 			case <-p.leadership.ended:
 				return
 			case next = <-p.leadership.queue:
+			case <-p.leadership.turnsDue:
+				onlyTurns = true
 			case <-silence.C:
 				next = p.upkeep()
 				moved = false
 			}
 		}
-		if next != nil {
-			p.gather(next)
-			proposed = p.propose()
-			moved = moved || p.replica.position().LeaseTimeMs > before
+		p.gather(next)
+		if onlyTurns && len(p.batch) == 0 {
+			continue // or a stream of waiting calls would postpone the upkeep for ever
 		}
+		proposed := p.propose()
+		moved = moved || p.replica.position().LeaseTimeMs > before
 		silence.Reset(p.untilUpkeep(proposed, moved))
 	}
 }
@@ -254,27 +282,47 @@ func (r *replica) newUpkeep() *proposal {
 // already running on this node, and usually arrives within microseconds.
 const invitationWait = 500 * time.Microsecond
 
-// gather fills a batch with queued proposals, up to the limits of an entry. A command that exceeds
-// the size limit gets an entry of its own.
+// gather fills a batch with the turns of waiters and with queued proposals, up to the limits of an entry.
+// A command that exceeds the size limit gets an entry of its own. next may be nil.
 func (p *proposer) gather(next *proposal) {
-	if next.group != nil {
+	if next == nil {
+		next = p.nextQueued(false)
+	}
+	if next != nil && next.group != nil {
 		next.group.Wait()
 	}
 	p.batch = p.batch[:0]
-	for bytes, expectsClaim := 0, false; next != nil; next = p.nextQueued(expectsClaim) {
+	bytes := 0
+	add := func(proposals ...*proposal) {
+		p.batch = append(p.batch, proposals...)
+		for _, added := range proposals {
+			bytes += len(added.command)
+		}
+	}
+	if p.heldByTurns {
+		wake(p.leadership.turnsDue)
+	} else {
+		add(p.admitTurns(p.leadership.locks.Turns(firstTurnsBytes))...)
+	}
+	turns := len(p.batch)
+	for expectsClaim := false; next != nil; next = p.nextQueued(expectsClaim) {
 		if !next.take() {
 			continue
 		}
-		bytes += len(next.command)
-		if len(p.batch) > 0 && (next.alone || bytes > fsm.MaxEntryBytes) {
+		if len(p.batch) > 0 && (next.alone || bytes+len(next.command) > fsm.MaxEntryBytes) {
 			p.held = next
 			break
 		}
-		if p.batch = append(p.batch, next); next.alone || len(p.batch) >= fsm.MaxEntryCommands {
+		add(next)
+		if next.releases != nil {
+			add(p.admitTurns(p.leadership.locks.TurnsAfter(next.releases, p.roomForTurns(bytes)))...)
+		}
+		if next.alone || len(p.batch) >= fsm.MaxEntryCommands {
 			break
 		}
 		expectsClaim = next.invites || expectsClaim && !next.claims
 	}
+	p.heldByTurns = p.held != nil && len(p.batch) == turns
 	// The commands are concurrent, so any order is correct. Claims go last, to get the processes that
 	// the others make ready.
 	slices.SortStableFunc(p.batch, func(a, b *proposal) int { return cmp.Compare(a.rank(), b.rank()) })
@@ -334,6 +382,7 @@ func (p *proposer) propose() bool {
 	var times *entryTimes
 	if err == nil {
 		p.metrics.usage.count(result.Charges)
+		p.leadership.locks.Applied(result)
 		times = p.replica.timesOf(result.Index, begin)
 		if len(result.Changes) > 0 && p.held == nil && len(p.leadership.queue) == 0 {
 			// A caller is usually waiting for a process to finish, so followers learn of that at once.
@@ -348,6 +397,7 @@ func (p *proposer) propose() bool {
 		}
 		proposed.done <- outcome{result: result.Results[i], entry: result, times: times}
 	}
+	p.finishTurns()
 	clear(p.batch)
 	return err == nil
 }

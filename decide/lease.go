@@ -41,6 +41,7 @@ func (r *Registry) claim(ctx context.Context, body func(token string) fsm.Body) 
 	case err != nil:
 		return registry.ProcessLeaseClaimOutcome{}, err
 	case result.Busy:
+		r.lockQueues().Denied(result.Lease.ProcessID)
 		return registry.ProcessLeaseClaimOutcome{Busy: result.Lease}, nil
 	}
 	return registry.ProcessLeaseClaimOutcome{Acquired: result.Lease}, nil
@@ -87,7 +88,11 @@ func (r *Registry) GetProcessLease(ctx context.Context, processID string) (*regi
 		return nil, err
 	}
 	var lease *registry.ProcessLease
-	err := r.read(ctx, processID, func(v fsm.View) { lease = v.Lease(processID, registry.OptionsFrom(ctx).Caller) })
+	options := registry.OptionsFrom(ctx)
+	err := r.read(ctx, processID, func(v fsm.View) { lease = v.Lease(processID, options.Caller) })
+	if err == nil && mayPoll(options) {
+		r.lockQueues().Polled(processID)
+	}
 	return lease, err
 }
 

@@ -57,6 +57,8 @@ type Registry struct {
 	zones *timeZones
 	// naming is nil if the log gives no names to answers.
 	naming namingLog
+	// locks is nil if the log has no queues for locks.
+	locks lockLog
 	// work and template are shared by the operations of a batch, and nil outside of one.
 	work     *rules.Work
 	template *template
@@ -67,6 +69,7 @@ var (
 	_ registry.Batches   = (*Registry)(nil)
 	_ registry.Fences    = (*Registry)(nil)
 	_ registry.Queue     = (*Registry)(nil)
+	_ registry.Locks     = (*Registry)(nil)
 	_ registry.Pruning   = (*Registry)(nil)
 	_ registry.Sessions  = (*Registry)(nil)
 	_ registry.Tokens    = (*Registry)(nil)
@@ -78,9 +81,10 @@ var (
 func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Registry {
 	clock, _ := log.(Clock)
 	naming, _ := log.(namingLog)
+	locks, _ := log.(lockLog)
 	return &Registry{
 		log: log, clock: clock, zones: zonesOf(log), tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard),
-		repairs: make(chan struct{}, maxRepairs), repairing: newRepairLock(), naming: naming,
+		repairs: make(chan struct{}, maxRepairs), repairing: newRepairLock(), naming: naming, locks: locks,
 	}
 }
 

@@ -53,14 +53,15 @@ func terminalOf(output registry.ProcessAwaitOutput, eventType string, payload ru
 const maxEndsAtOnce = 64
 
 // Upkeep returns the command that an otherwise idle leader proposes. It fails the processes that
-// have run out of retries or time, cancels or deletes children for their parents, or else just
-// advances the clock.
+// have run out of retries or time, cancels or deletes children for their parents, deletes
+// temporary locks, or else just advances the clock.
 func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
 	var exhausted []*registry.ProcessRecord
 	var children []fsm.ChildToCancel
-	var orphans bool
+	var orphans, locks bool
 	machine.Read(func(v fsm.View) {
 		exhausted, children, orphans = v.Exhausted(maxEndsAtOnce), v.ChildrenToCancel(maxCancelsAtOnce), v.HasOrphans()
+		locks = v.HasLocksToDelete()
 	})
 	switch {
 	case len(exhausted) > 0:
@@ -68,6 +69,8 @@ func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
 		return cancelChildren(children)
 	case orphans:
 		return fsm.Command{Body: &fsm.PruneProcesses{}}, nil
+	case locks:
+		return fsm.Command{Body: &fsm.DeleteLocks{}}, nil
 	default:
 		return fsm.Command{Body: &fsm.Tick{}}, nil
 	}

@@ -81,6 +81,8 @@ type EntryResult struct {
 	Changes []registry.ProcessChange
 	// Milestones lists the registrations and completions among them.
 	Milestones []Milestone
+	// Holders lists the changes of holders that those who wait for a lease or observe locks need.
+	Holders []HolderChange
 	// Ready holds one kind per long-polling claim to wake, because a process became ready, a key
 	// was unthrottled, or a claim left ready work behind. It also has the topics of jobs whose
 	// steps have stopped waiting for permits.
@@ -165,6 +167,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	result.Charges, s.charges = s.charges, nil
 	result.Founded, result.GaveUp = s.ClusterID != clusterID, s.GivenUp != givenUp
 	result.Changes, s.changes = s.changes, nil
+	result.Holders, s.holderChanges = s.holderChanges, nil
 	result.Milestones = slices.Grow(result.Milestones, len(s.milestones))
 	for _, p := range s.milestones {
 		result.Milestones = append(result.Milestones, p.milestone())
@@ -195,13 +198,15 @@ func isTakeover(e Entry) bool {
 // time. Between terms the elapsed time is unknown, so a takeover advances the clock but never lease
 // time.
 func (s *state) advanceClock(stampMs uint64, takeover bool) {
-	if stampMs <= s.ClockMs {
-		return
-	}
 	if !takeover {
-		s.LeaseTimeMs += min(stampMs-s.ClockMs, maxLeaseAdvanceMs)
+		s.LeaseTimeMs = s.leaseTimeAt(stampMs)
 	}
-	s.ClockMs = stampMs
+	s.ClockMs = max(s.ClockMs, stampMs)
+}
+
+// leaseTimeAt returns the lease time of the next entry, if that has this timestamp.
+func (s *state) leaseTimeAt(stampMs uint64) uint64 {
+	return s.LeaseTimeMs + min(addClamped(stampMs, 0, s.ClockMs), maxLeaseAdvanceMs)
 }
 
 // apply applies one command, in its session if it has one.

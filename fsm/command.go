@@ -92,6 +92,7 @@ const (
 	KindPauseLimit           Kind = 72
 	KindAcquirePermits       Kind = 73
 	KindRaiseBudget          Kind = 74
+	KindDeleteLocks          Kind = 75
 
 	KindPruneTerminalProcesses Kind = 80
 	KindPruneProcesses         Kind = 81
@@ -186,6 +187,7 @@ var kinds = map[Kind]struct {
 	KindPauseLimit:           {body: empty[PauseLimit], format: 2},
 	KindAcquirePermits:       {body: empty[AcquirePermits], format: 4},
 	KindRaiseBudget:          {body: empty[RaiseBudget], format: 4},
+	KindDeleteLocks:          {body: empty[DeleteLocks], format: 7},
 
 	KindPruneTerminalProcesses: {body: empty[PruneTerminalProcesses]},
 	KindPruneProcesses:         {body: empty[PruneProcesses], format: 2},

@@ -215,6 +215,8 @@ var rebuilt = map[string]string{
 	"state.ended":               "made from the processes",
 	"state.wakeTargets":         "made from the processes",
 	"state.queue":               "made from the processes",
+	"state.locks":               "made from the processes",
+	"state.holderChanges":       "empty between two entries",
 	"state.undo":                "empty between two entries",
 	"state.changes":             "empty between two entries",
 }

@@ -52,7 +52,7 @@ func (m *Machine) Begin(b Beginning) {
 	for _, old := range s.processes.Values() {
 		if old.lease != nil {
 			p := *old
-			p.lease = nil
+			s.clearLease(&p)
 			s.put(old, &p)
 		}
 	}

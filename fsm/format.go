@@ -17,7 +17,7 @@ import (
 const (
 	firstFormat uint32 = 1
 	// NewestFormat is the newest storage format that this version supports.
-	NewestFormat uint32 = 6
+	NewestFormat uint32 = 7
 )
 
 // laterWords maps the enum values that format 1 lacks to the first format that has them. Fields

@@ -187,6 +187,7 @@ func (c *GrantHandle) apply(s *state, _ Command) Result {
 	// Share the row's ID string to save memory.
 	g.ProcessID = p.id
 	s.changed(p, registry.ChangeGrant, 0)
+	s.makePermanent(p)
 	s.grants.put(&g)
 	return Result{}
 }

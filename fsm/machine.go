@@ -102,10 +102,12 @@ type Counts struct {
 	Running    int
 	HeldLeases int
 	LiveLeases int
+	// HeldLocks counts the live leases of unfinished, externally owned processes.
+	HeldLocks int
 }
 
 // Counts returns the current counts.
 func (v View) Counts() Counts {
 	s := v.state
-	return Counts{Processes: s.processes.Len(), Running: s.running.Len(), HeldLeases: s.queue.held, LiveLeases: s.queue.live}
+	return Counts{Processes: s.processes.Len(), Running: s.running.Len(), HeldLeases: s.queue.held, LiveLeases: s.queue.live, HeldLocks: s.locks.held}
 }

@@ -23,6 +23,7 @@ const (
 	listBulkRefusals     byte = 12
 	listSearch           byte = 13
 	listQuestions        byte = 14
+	listLocks            byte = 15
 )
 
 // pageTokenFormat is the first byte of a token.

@@ -16,6 +16,8 @@ type RegisterProcess struct {
 	// IfDeadlock finishes a child at once whose serial key would close a cycle. Without it, such a
 	// child is rejected.
 	IfDeadlock *Ending `codec:"3,omitempty,format=4"`
+	// Temporary creates a lock that is deleted when it is free. See temporary_lock.go.
+	Temporary bool `codec:"4,omitempty,format=7"`
 }
 
 func (*RegisterProcess) Kind() Kind { return KindRegisterProcess }
@@ -68,6 +70,10 @@ func (c *RegisterProcess) applyToExisting(s *state) (_ Result, found bool) {
 	r := &c.Registration
 	if p, hash := s.registered(r); p != nil {
 		if hash == c.Hash {
+			if p.temporary() && !c.Temporary {
+				s.changed(p, registry.ChangeUpdated, 0)
+				p = s.makePermanent(p)
+			}
 			return Result{Process: p}, true
 		}
 		return refuse(registry.CodeAlreadyExists, registry.Fields{ProcessID: r.ID, ExistingHash: hexOf(hash), NewHash: hexOf(c.Hash)}), true
@@ -106,6 +112,9 @@ func (c *RegisterProcess) create(s *state) Result {
 	s.waitFor(p, r.NotBefore)
 	r.NotBefore = registry.Moment{}
 	s.register(p, r, ancestorKey)
+	if c.Temporary {
+		p.keepFrom(s.LeaseTimeMs)
+	}
 	s.joinTree(p)
 	s.joinLineage(p)
 	s.joinBudgets(p)

@@ -306,6 +306,7 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake,
 	}
 	p, kind := *old, registry.ChangeAppended
 	p.append(e)
+	p.setKeptUntil(0)
 	if s.undo.active && old.index != nil {
 		s.undo.note(func() { old.index.drop(e) })
 	}

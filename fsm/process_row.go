@@ -62,6 +62,8 @@ type row struct {
 	Lineage *lineage `codec:"25,omitempty,format=4"`
 	// AwaitsFailureJob means that the job which handles its failure is unfinished.
 	AwaitsFailureJob bool `codec:"26,omitempty,format=5"`
+	// KeptUntilMs is set for a temporary lock: the lease time until which it stays if it has no lease.
+	KeptUntilMs uint64 `codec:"27,omitempty,format=7"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -136,6 +138,7 @@ type details struct {
 	inbox    *inbox
 	lineage  *lineage
 
+	keptUntilMs      uint64
 	awaitsFailureJob bool
 }
 
@@ -183,6 +186,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	p.setBudgets(r.Budgets)
 	p.setInbox(r.Inbox)
 	p.setAwaitsFailureJob(r.AwaitsFailureJob)
+	p.setKeptUntil(r.KeptUntilMs)
 	p.setLineage(r.Lineage.value())
 	if p.serialKey() == "" && (r.QueuedBehind || r.AncestorKey != "") {
 		return nil, errors.New("a process without a serial key is in a serial queue")
@@ -202,13 +206,14 @@ func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
 	change(&r)
 	p.bytes -= p.memory()
 	rootLife, budgets, inbox, lineage := p.rootLife, p.budgets, p.inbox, p.lineage.value()
-	awaits := p.awaitsFailureJob
+	awaits, keptUntilMs := p.awaitsFailureJob, p.keptUntilMs
 	s.register(p, r, p.ancestorKey())
 	p.setRootLife(rootLife)
 	p.setBudgets(budgets)
 	p.setInbox(inbox)
 	p.setLineage(lineage)
 	p.setAwaitsFailureJob(awaits)
+	p.setKeptUntil(keptUntilMs)
 	p.bytes += p.memory()
 }
 
@@ -322,7 +327,7 @@ func (p *process) row() row {
 	r.RootLife, r.Unstarted = p.rootLife, p.unstarted
 	r.Budgets, r.RanOnce = p.budgets, p.ranOnce
 	r.Inbox, r.Lineage = p.inbox, p.lineage
-	r.AwaitsFailureJob = p.awaitsFailureJob
+	r.AwaitsFailureJob, r.KeptUntilMs = p.awaitsFailureJob, p.keptUntilMs
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

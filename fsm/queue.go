@@ -39,6 +39,8 @@ type queue struct {
 type ofKind struct {
 	ids              stringSet
 	running, failing int
+	// These count the locks among them.
+	locks, heldLocks, failingLocks int
 }
 
 func newQueue() queue {
@@ -53,6 +55,7 @@ func newQueue() queue {
 type queuePlace struct {
 	id, kind                              string
 	running, failing, exhausted, stranded bool
+	lock, heldLock                        bool
 	// awaits is set while it is parked until another process ends: the id of that process.
 	// wokenBy is the id of the process whose end has made it ready.
 	awaits, wokenBy string
@@ -65,6 +68,8 @@ func (p *process) placeInQueue() (x queuePlace) {
 	runs := p.runs()
 	x = queuePlace{id: p.id, kind: p.common.Identity.Kind, running: !p.idle(), failing: p.failing(), exhausted: !p.leased() && p.exhausted()}
 	x.stranded = p.common.Disposition == registry.OwnerBound && p.firstStarted != nil && !p.leased() && !p.waits() && !x.exhausted
+	x.lock = p.isLock()
+	x.heldLock = x.lock && p.leased()
 	if runs.Parked != nil {
 		x.awaits = runs.Parked.ProcessID
 	}
@@ -152,6 +157,9 @@ func (q *queue) move(old, p *process) {
 	}
 	of.running += one(after.running) - one(before.running)
 	of.failing += one(after.failing) - one(before.failing)
+	of.locks += one(after.lock) - one(before.lock)
+	of.heldLocks += one(after.heldLock) - one(before.heldLock)
+	of.failingLocks += one(after.lock && after.failing) - one(before.lock && before.failing)
 	if of.ids.Len() == 0 {
 		q.kinds.Delete(kind)
 	}
@@ -321,6 +329,7 @@ func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.Wor
 		counts = append(counts, registry.WorkCount{
 			Kind: kind, Ready: uint64(sum.ready), Running: uint64(of.running), Waiting: uint64(of.ids.Len() - of.running - sum.ready), Failing: uint64(of.failing),
 			OldestReadyMs: sum.oldestReadyMs, HeldBack: uint64(sum.due - sum.ready), Questions: s.questions.ofKind[kind],
+			Locks: uint64(of.locks), HeldLocks: uint64(of.heldLocks), FailingLocks: uint64(of.failingLocks),
 		})
 		return len(counts) < most
 	})
@@ -331,11 +340,11 @@ func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.Wor
 // leader may then tick less often, because one entry can advance the clock by any amount but lease
 // time by at most two seconds.
 func (v View) NeedsClockOnly() bool {
-	return v.state.queue.timers.Len() == 0 && v.state.lines.dueMs() == never && v.state.sessions.rows.Len() == 0
+	return v.state.queue.timers.Len() == 0 && v.state.lines.dueMs() == never && v.state.sessions.rows.Len() == 0 && v.state.locks.deletions.Len() == 0
 }
 
 // NeedsTime reports whether the leader must write an entry even if no client does, and in how many
-// milliseconds. That is so if a process, limit or session has a timer, a process must be failed,
+// milliseconds. That is so if a process, lock, limit or session has a timer, a process must be failed,
 // canceled or deleted, or sub-queues or waiting steps must be reviewed.
 func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	s := v.state
@@ -346,6 +355,9 @@ func (v View) NeedsTime() (needed bool, dueMs uint64) {
 		dueMs -= min(dueMs, s.LeaseTimeMs)
 	}
 	if next, ok := s.queue.timers.Min(); ok {
+		dueMs = min(dueMs, next.ms-min(next.ms, s.LeaseTimeMs))
+	}
+	if next, ok := s.locks.deletions.Min(); ok {
 		dueMs = min(dueMs, next.ms-min(next.ms, s.LeaseTimeMs))
 	}
 	if next, ok := s.queue.clockTimers.Min(); ok {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"strings"
@@ -59,8 +60,8 @@ func appendArguments(dst []byte, c Command) []byte {
 		add(&b.ProcessID, &wait)
 	case *UpdateProcess:
 		add(&b.ProcessID, b.Policy, b.LimitKeys)
-	case *ClaimProcessLease:
-		add(&b.ProcessID, &b.Owner)
+	case *ClaimProcessLease: // Call is the name of a semaphore, whose slot the leader chooses
+		add(new(cmp.Or(c.Call, b.ProcessID)), &b.Owner)
 	case *ReclaimProcessLease:
 		add(&b.ProcessID, &b.Owner)
 	case *ClaimNextLease:

@@ -218,7 +218,7 @@ func (s *state) release(p *process) {
 		p.setLateCall(new(registry.LateCall))
 	}
 	s.endLease(p, nil)
-	p.lease = nil
+	s.clearLease(p)
 }
 
 // ReleaseForRetry releases a lease and schedules the next attempt. See spec A25.

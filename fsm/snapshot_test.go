@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -236,6 +237,12 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 	reruns.must(&RevokePerson{Person: bob, Block: true})
 	m = restored(t, goldenFile(t, 6, goldenSnapshot, write(t, reruns.m.Snapshot())))
 	want(t, "hash of the restored state of format 6", hashOfSnapshot(t, m.Snapshot()), reruns.hash())
+	locks := newRig(t)
+	locks.must(&RaiseFormat{Format: 7})
+	locks.must(&RegisterProcess{Registration: rules.LockRegistration("order-1", ""), Temporary: true})
+	m = restored(t, goldenFile(t, 7, goldenSnapshot, write(t, locks.m.Snapshot())))
+	want(t, "hash of the restored state of format 7", hashOfSnapshot(t, m.Snapshot()), locks.hash())
+	want(t, "its temporary locks", m.state.locks.deletions.Len(), 1)
 }
 
 // A comparison of two hashes would miss a table that neither snapshot writes.

@@ -80,6 +80,7 @@ type state struct {
 	keyed       keyIndex
 	questions   questions
 	handlers    handlerIndex
+	locks       lockIndex
 
 	// lastShared caches the latest call of share.
 	lastShared sharedRegistration
@@ -99,6 +100,8 @@ type state struct {
 	changes []registry.ProcessChange
 	// milestones are the versions of processes that these changes have registered or ended.
 	milestones []*process
+	// holderChanges is like changes, for [EntryResult.Holders].
+	holderChanges []HolderChange
 	// permitEvents has what the current command means for permits, and charges what the entry has charged.
 	permitEvents []permitEvent
 	charges      []Charge
@@ -125,6 +128,7 @@ func newState() *state {
 		keyed:       newKeyIndex(),
 		questions:   newQuestions(),
 		handlers:    handlerIndex{due: newTree(dueHandler.before)},
+		locks:       newLockIndex(),
 		merges:      newMerges(undo),
 		signalIDs:   newMerges(undo),
 		reliances:   newReliances(undo),
@@ -203,6 +207,7 @@ func (s *state) put(old, p *process) {
 	} else {
 		s.processes.Set(p.id, p)
 		s.noteLeaseChange(old, p)
+		s.noteHolderChange(old, p)
 	}
 	s.reindex(old, p)
 	if s.undo.active {
@@ -312,6 +317,7 @@ func (s *state) reindex(old, p *process) {
 	s.budgets.move(old, p)
 	s.questions.move(old, p)
 	s.handlers.move(old, p)
+	s.locks.move(old, p)
 }
 
 // either returns the first version that is not nil.
@@ -369,7 +375,7 @@ func (s *state) noteChange(p *process, kind registry.ChangeKind, sequence uint64
 	s.changes = append(s.changes, registry.ProcessChange{
 		Revision: s.Revision, ProcessID: p.id, Life: p.life, Kind: kind, Sequence: sequence,
 	})
-	if kind == registry.ChangeRegistered || kind == registry.ChangeEnded {
+	if kind == registry.ChangeRegistered && !p.temporary() || kind == registry.ChangeEnded {
 		s.milestones = append(s.milestones, p)
 	}
 }

@@ -561,6 +561,133 @@ func readLimitSteps(in source) (LimitSteps, error) {
 	}, o.done()
 }
 
+func (x LockChanges) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LockChanges) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LockChanges) read(in source) error           { return unmarshal(x, in, readLockChanges) }
+
+func (x LockChanges) encode(e *encoder) {
+	e.open('{')
+	if len(x.Locks) > 0 {
+		encodeList(e, "locks", x.Locks)
+	}
+	e.str("cursor", x.Cursor)
+	e.optBool("relist", x.Relist)
+	e.close('}')
+}
+
+func readLockChanges(in source) (LockChanges, error) {
+	o := readObject(in)
+	return LockChanges{
+		Locks:  orDefault(o, "locks", nil, listOf(readLockStatus)),
+		Cursor: o.str("cursor"),
+		Relist: o.optBool("relist"),
+	}, o.done()
+}
+
+func (x LockFilter) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LockFilter) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LockFilter) read(in source) error           { return unmarshal(x, in, readLockFilter) }
+
+func (x LockFilter) encode(e *encoder) {
+	e.open('{')
+	if x.Name != "" {
+		e.str("name", x.Name)
+	}
+	if x.Prefix != "" {
+		e.str("prefix", x.Prefix)
+	}
+	e.optBool("held", x.Held)
+	e.close('}')
+}
+
+func readLockFilter(in source) (LockFilter, error) {
+	o := readObject(in)
+	return LockFilter{
+		Name:   o.optText("name"),
+		Prefix: o.optText("prefix"),
+		Held:   o.optBool("held"),
+	}, o.done()
+}
+
+func (x LockOutcome) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LockOutcome) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LockOutcome) read(in source) error           { return unmarshal(x, in, readLockOutcome) }
+
+func (x LockOutcome) encode(e *encoder) {
+	e.open('{')
+	encodeOptional(e, "acquired", x.Acquired)
+	encodeOptional(e, "holder", x.Holder)
+	e.optU64("place", uint64(x.Place))
+	e.optU64("retry_after_ms", uint64(x.RetryAfterMs))
+	e.close('}')
+}
+
+func readLockOutcome(in source) (LockOutcome, error) {
+	o := readObject(in)
+	return LockOutcome{
+		Acquired:     optional(o, "acquired", readProcessLease),
+		Holder:       optional(o, "holder", readProcessLease),
+		Place:        o.optU64("place"),
+		RetryAfterMs: o.optU64("retry_after_ms"),
+	}, o.done()
+}
+
+func (x LockStatus) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LockStatus) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LockStatus) read(in source) error           { return unmarshal(x, in, readLockStatus) }
+
+func (x LockStatus) encode(e *encoder) {
+	e.open('{')
+	e.str("name", x.Name)
+	e.str("kind", x.Kind)
+	e.optBool("temporary", x.Temporary)
+	if x.Holder != "" {
+		e.str("holder", x.Holder)
+	}
+	e.optU64("fencing_token", uint64(x.FencingToken))
+	e.optU64("claimed_at_ms", uint64(x.ClaimedAtMs))
+	e.optU64("expires_at_ms", uint64(x.ExpiresAtMs))
+	e.optU64("waiter_count", uint64(x.WaiterCount))
+	if len(x.Waiters) > 0 {
+		encodeList(e, "waiters", x.Waiters)
+	}
+	e.close('}')
+}
+
+func readLockStatus(in source) (LockStatus, error) {
+	o := readObject(in)
+	return LockStatus{
+		Name:         o.str("name"),
+		Kind:         o.str("kind"),
+		Temporary:    o.optBool("temporary"),
+		Holder:       o.optText("holder"),
+		FencingToken: o.optU64("fencing_token"),
+		ClaimedAtMs:  o.optU64("claimed_at_ms"),
+		ExpiresAtMs:  o.optU64("expires_at_ms"),
+		WaiterCount:  o.optU64("waiter_count"),
+		Waiters:      orDefault(o, "waiters", nil, listOf(readLockWaiter)),
+	}, o.done()
+}
+
+func (x LockWaiter) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LockWaiter) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LockWaiter) read(in source) error           { return unmarshal(x, in, readLockWaiter) }
+
+func (x LockWaiter) encode(e *encoder) {
+	e.open('{')
+	e.str("owner_id", x.OwnerID)
+	e.u64("since_ms", uint64(x.SinceMs))
+	e.close('}')
+}
+
+func readLockWaiter(in source) (LockWaiter, error) {
+	o := readObject(in)
+	return LockWaiter{
+		OwnerID: o.str("owner_id"),
+		SinceMs: o.u64("since_ms"),
+	}, o.done()
+}
+
 func (x Moment) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Moment) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Moment) read(in source) error           { return unmarshal(x, in, readMoment) }
@@ -1325,6 +1452,7 @@ func (x ProcessView) encode(e *encoder) {
 	}
 	e.optBool("blocked", x.Blocked)
 	e.optBool("blocking", x.Blocking)
+	e.optBool("lock", x.Lock)
 	e.close('}')
 }
 
@@ -1340,6 +1468,7 @@ func readProcessView(in source) (ProcessView, error) {
 		Failing:  o.optText("failing"),
 		Blocked:  o.optBool("blocked"),
 		Blocking: o.optBool("blocking"),
+		Lock:     o.optBool("lock"),
 	}, o.done()
 }
 

@@ -24,6 +24,9 @@ type ProcessView struct {
 	Blocked bool `form:"blocked,omitempty"`
 	// Blocking means that the process is such a holder.
 	Blocking bool `form:"blocking,omitempty"`
+	// Lock means that the process is a lock or a slot, and not a job. Until it has finished, Holder
+	// alone tells its state. A node of 0.6.0 omits it.
+	Lock bool `form:"lock,omitempty"`
 }
 
 // Phase tells apart the processes that have [StateRunning].

@@ -34,6 +34,7 @@ type clients struct {
 	identifyTimeout time.Duration
 
 	calls      *quota
+	lockWaits  lockWaits
 	unfinished atomic.Int64
 	mu         sync.Mutex
 	conns      map[*clientConn]struct{}
@@ -47,7 +48,7 @@ type clients struct {
 func newClients(limits Limits, metrics *Metrics, logger *slog.Logger) *clients {
 	return &clients{
 		number: newQuota("connections", limits.Connections), calls: newQuota("calls", limits.Calls), maxUnfinished: 4 * int64(limits.RequestBytes),
-		metrics: metrics, logger: logger, conns: make(map[*clientConn]struct{}), certificates: make(map[string]clientCertificate), paidOff: make(map[string]time.Duration),
+		lockWaits: newLockWaits(limits), metrics: metrics, logger: logger, conns: make(map[*clientConn]struct{}), certificates: make(map[string]clientCertificate), paidOff: make(map[string]time.Duration),
 	}
 }
 
@@ -163,6 +164,10 @@ type clientConn struct {
 	// tokenReads counts the in-flight calls with a stream token, which is known to be valid only once
 	// its long poll returns.
 	tokenReads atomic.Int64
+	// lockWaits counts the calls that wait for locks. The mutex of [lockWaits] guards it.
+	lockWaits int
+	// delayed is set if the last call was denied a wait, so that its client will pause.
+	delayed atomic.Bool
 	// http1 is set for HTTP/1 connections, as opposed to gRPC.
 	http1 bool
 	// shown is the client's certificate, nil without one.
@@ -408,7 +413,11 @@ func (c *clientConn) end(stream uint32) {
 	delete(c.open, stream)
 	c.owner.calls.give(c.caller, 1)
 	if len(c.open) == 0 {
-		c.idleSince.Store(int64(time.Since(started)))
+		since := time.Since(started)
+		if c.delayed.Swap(false) { // a holder may need the connection's place before the waiter returns
+			since -= minIdle
+		}
+		c.idleSince.Store(int64(since))
 	}
 }
 

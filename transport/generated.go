@@ -303,6 +303,46 @@ func (s *registryService) CheckFence(ctx context.Context, in *pb.CheckFenceReque
 	return wire.CheckFenceResponse(answer), err
 }
 
+func (s *registryService) AcquireLock(ctx context.Context, in *pb.AcquireLockRequest) (*pb.AcquireLockResponse, error) {
+	backend, err := offered[registry.Locks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	request, err := wire.AcquireLockArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.AcquireLock(ctx, request)
+	return wire.AcquireLockResponse(answer), err
+}
+
+func (s *registryService) ListLocks(ctx context.Context, in *pb.ListLocksRequest) (*pb.ListLocksResponse, error) {
+	backend, err := offered[registry.Locks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	filter, page, err := wire.ListLocksArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListLocks(ctx, filter, page)
+	defer s.cpu.take()()
+	return wire.ListLocksResponse(answer), err
+}
+
+func (s *registryService) AwaitLockChanges(ctx context.Context, in *pb.AwaitLockChangesRequest) (*pb.AwaitLockChangesResponse, error) {
+	backend, err := offered[registry.Locks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	filter, cursor, waitMs, err := wire.AwaitLockChangesArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.AwaitLockChanges(ctx, filter, cursor, waitMs)
+	return wire.AwaitLockChangesResponse(answer), err
+}
+
 func (s *registryService) ReleaseForRetry(ctx context.Context, in *pb.ReleaseForRetryRequest) (*pb.ReleaseForRetryResponse, error) {
 	completion, retry, err := wire.ReleaseForRetryArguments(in)
 	if err != nil {

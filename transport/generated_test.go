@@ -141,6 +141,18 @@ func (f *fakeBackend) CheckFence(ctx context.Context, processID string, fencingT
 	return reply[registry.FenceStatus](f, ctx, "CheckFence", processID, fencingToken)
 }
 
+func (f *fakeBackend) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
+	return reply[registry.LockOutcome](f, ctx, "AcquireLock", request)
+}
+
+func (f *fakeBackend) ListLocks(ctx context.Context, filter registry.LockFilter, page registry.PageRequest) (registry.Page[registry.LockStatus], error) {
+	return reply[registry.Page[registry.LockStatus]](f, ctx, "ListLocks", filter, page)
+}
+
+func (f *fakeBackend) AwaitLockChanges(ctx context.Context, filter registry.LockFilter, cursor string, waitMs uint64) (registry.LockChanges, error) {
+	return reply[registry.LockChanges](f, ctx, "AwaitLockChanges", filter, cursor, waitMs)
+}
+
 func (f *fakeBackend) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
 	return reply[[]registry.ClaimedProcess](f, ctx, "ClaimNext", request)
 }
@@ -509,6 +521,13 @@ var plainCalls = []callRow{
 		return wire.CompleteProcessLeaseRequest(args[0].(registry.ProcessLeaseCompletion))
 	}, nil},
 	{"CheckFence", []any{wiretest.Full[string](1), wiretest.Full[uint64](2)}, answerOf[registry.FenceStatus](), func(args []any) proto.Message { return wire.CheckFenceRequest(args[0].(string), args[1].(uint64)) }, result(wire.CheckFenceResult)},
+	{"AcquireLock", []any{wiretest.Full[registry.LockRequest](1)}, answerOf[registry.LockOutcome](), func(args []any) proto.Message { return wire.AcquireLockRequest(args[0].(registry.LockRequest)) }, result(wire.AcquireLockResult)},
+	{"ListLocks", []any{wiretest.Full[registry.LockFilter](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.LockStatus]](), func(args []any) proto.Message {
+		return wire.ListLocksRequest(args[0].(registry.LockFilter), args[1].(registry.PageRequest))
+	}, result(wire.ListLocksResult)},
+	{"AwaitLockChanges", []any{wiretest.Full[registry.LockFilter](1), wiretest.Full[string](2), wiretest.Full[uint64](3)}, answerOf[registry.LockChanges](), func(args []any) proto.Message {
+		return wire.AwaitLockChangesRequest(args[0].(registry.LockFilter), args[1].(string), args[2].(uint64))
+	}, result(wire.AwaitLockChangesResult)},
 	{"ClaimNext", []any{wiretest.Full[registry.ClaimNextRequest](1)}, answerOf[[]registry.ClaimedProcess](), func(args []any) proto.Message { return wire.ClaimNextRequest(args[0].(registry.ClaimNextRequest)) }, result(wire.ClaimNextResult)},
 	{"ReleaseForRetry", []any{wiretest.Full[registry.ProcessLeaseCompletion](1), wiretest.Full[registry.Retry](2)}, nil, func(args []any) proto.Message {
 		return wire.ReleaseForRetryRequest(args[0].(registry.ProcessLeaseCompletion), args[1].(registry.Retry))

@@ -17,7 +17,7 @@ var seenKeys = []string{wire.ClusterKey, wire.PositionKey, wire.FencingKey}
 // positions matter.
 func asksForWork(request any) bool {
 	switch request.(type) {
-	case *pb.ClaimNextRequest, *pb.ClaimProcessLeaseRequest, *pb.ReclaimProcessLeaseRequest, *pb.BatchRequest, *pb.PollJobsRequest:
+	case *pb.ClaimNextRequest, *pb.ClaimProcessLeaseRequest, *pb.ReclaimProcessLeaseRequest, *pb.AcquireLockRequest, *pb.BatchRequest, *pb.PollJobsRequest:
 		return true
 	}
 	return false

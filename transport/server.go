@@ -154,7 +154,7 @@ func NewServer(config ServerConfig) *Server {
 		calls.pages = newPageLimiter(cpu, calls.gate)
 		inner = append(inner, calls.pages.wait)
 	}
-	inner = append(inner, hideTracebacks)
+	inner = append(inner, limitLockWaits, hideTracebacks)
 	if config.Observe != nil {
 		inner = append(inner, config.Observe)
 	}
@@ -229,7 +229,7 @@ func NewServer(config ServerConfig) *Server {
 }
 
 // calls holds the state of the interceptors that all methods share. They run in the order status,
-// recover, expected, known, chargeResponse, wait, hideTracebacks, forward, answer.
+// recover, expected, known, chargeResponse, wait, limitLockWaits, hideTracebacks, forward, answer.
 type calls struct {
 	audit   *auditLog
 	backend Backend

@@ -233,7 +233,7 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 	s.submit("mail", "delayed", work.After(time.Hour))
 	s.submit("report", "failed")
 	s.run("job cancel failed")
-	s.must(locks.Register(t.Context(), s.client, "locks/nightly"))
+	s.must(locks.Register(t.Context(), s.client, "locks/nightly", ""))
 	s.must(s.node.Kill())
 	s.recoverWithHold("", "3 unfinished jobs", "Locks and other externally owned processes are not listed")
 

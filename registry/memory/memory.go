@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/lockqueue"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -37,6 +38,7 @@ func New(options ...Option) *Registry {
 	for _, option := range options {
 		option(l)
 	}
+	l.locks = l.newLockQueues()
 	for _, body := range []fsm.Body{&fsm.Takeover{Proposer: "memory", ClusterID: "memory"}, &fsm.RaiseFormat{Format: fsm.NewestFormat}} {
 		if _, err := l.append(fsm.Command{Body: body}); err != nil {
 			panic(err) // the entries are made of constants
@@ -68,6 +70,9 @@ type log struct {
 	index   uint64
 	waiting decide.Waiting
 	watches watches
+	locks   *lockqueue.Queues
+	// ticking is set while a timer is about to let time pass for the waiters of locks.
+	ticking bool
 	// pruneMs is when retention runs next.
 	pruneMs uint64
 	// values has the large values by the IDs of their rows.
@@ -92,24 +97,32 @@ const tick = time.Second
 
 const term = 1
 
-func (l *log) append(c fsm.Command) (fsm.EntryResult, error) {
+func (l *log) append(commands ...fsm.Command) (fsm.EntryResult, error) {
 	l.index++
-	command, err := l.machine.Encode(c)
-	if err != nil {
-		return fsm.EntryResult{}, err
+	var encoded []byte
+	for _, c := range commands {
+		command, err := l.machine.Encode(c)
+		if err != nil {
+			return fsm.EntryResult{}, err
+		}
+		encoded = append(encoded, command...)
 	}
-	result, err := l.machine.Apply(l.index, term, fsm.AppendEntry(nil, term, l.nowMs(), 1, command))
+	result, err := l.machine.Apply(l.index, term, fsm.AppendEntry(nil, term, l.nowMs(), len(commands), encoded))
+	l.locks.Applied(&result)
 	l.waiting.Wake(result.Ready)
 	l.watches.wake(result.Changes)
 	return result, err
 }
 
 // upkeep fails the processes that have no retry left, cancels or deletes children for their
-// parents, and creates failure jobs, as a cluster's leader does.
+// parents, hands over and deletes locks, and creates failure jobs, as a cluster's leader does.
 func (l *log) upkeep() error {
+	l.giveTurns()
 	for {
 		var due bool
-		l.machine.Read(func(v fsm.View) { due = len(v.Exhausted(1)) > 0 || len(v.ChildrenToCancel(1)) > 0 || v.HasOrphans() })
+		l.machine.Read(func(v fsm.View) {
+			due = len(v.Exhausted(1)) > 0 || len(v.ChildrenToCancel(1)) > 0 || v.HasOrphans() || v.HasLocksToDelete()
+		})
 		if !due {
 			if proposed, err := l.leader.CreateFailureJobs(context.Background(), math.MaxInt); !proposed || err != nil {
 				return err
@@ -235,7 +248,7 @@ func (l *log) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := ctx.Err(); err != nil {
-		return fsm.Result{}, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was canceled before it started: %v", err)
+		return fsm.Result{}, errCanceled(err)
 	}
 	if err := errors.Join(l.prune(), l.runSchedules(), l.runBulks()); err != nil {
 		return fsm.Result{}, err
@@ -251,12 +264,16 @@ func (l *log) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, 
 	if err := l.upkeep(); err != nil {
 		return fsm.Result{}, err
 	}
+	l.answerWith(ctx, result.Results[0].Answered)
+	return result.Results[0], nil
+}
+
+// answerWith reports the position of a write.
+func (l *log) answerWith(ctx context.Context, answered fsm.Answered) {
 	l.answer(ctx)
 	if info := registry.OptionsFrom(ctx).Answer; info != nil {
-		answered := result.Results[0].Answered
 		info.Revision, info.ClockMs, info.LeaseTimeMs = answered.Revision, answered.ClockMs, answered.LeaseTimeMs
 	}
-	return result.Results[0], nil
 }
 
 // Read implements decide.Log. It first advances lease time if necessary.

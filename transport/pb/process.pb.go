@@ -2518,7 +2518,9 @@ type ProcessView struct {
 	// It waits for a serial key whose holder is failing.
 	Blocked bool `protobuf:"varint,8,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	// It is failing while others wait for its serial key.
-	Blocking      bool `protobuf:"varint,9,opt,name=blocking,proto3" json:"blocking,omitempty"`
+	Blocking bool `protobuf:"varint,9,opt,name=blocking,proto3" json:"blocking,omitempty"`
+	// It is a lock or a slot, and not a job.
+	Lock          bool `protobuf:"varint,10,opt,name=lock,proto3" json:"lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2612,6 +2614,13 @@ func (x *ProcessView) GetBlocked() bool {
 func (x *ProcessView) GetBlocking() bool {
 	if x != nil {
 		return x.Blocking
+	}
+	return false
+}
+
+func (x *ProcessView) GetLock() bool {
+	if x != nil {
+		return x.Lock
 	}
 	return false
 }
@@ -4435,7 +4444,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x123\n" +
 	"\abudgets\x18\x16 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgets\x124\n" +
 	"\n" +
-	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xb1\x02\n" +
+	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xc5\x02\n" +
 	"\vProcessView\x12(\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x12.holdfast.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12+\n" +
@@ -4445,7 +4454,9 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\battempts\x18\x06 \x01(\x04R\battempts\x12\x18\n" +
 	"\afailing\x18\a \x01(\tR\afailing\x12\x18\n" +
 	"\ablocked\x18\b \x01(\bR\ablocked\x12\x1a\n" +
-	"\bblocking\x18\t \x01(\bR\bblockingB\v\n" +
+	"\bblocking\x18\t \x01(\bR\bblocking\x12\x12\n" +
+	"\x04lock\x18\n" +
+	" \x01(\bR\x04lockB\v\n" +
 	"\t_progress\"c\n" +
 	"\bOpenWait\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +

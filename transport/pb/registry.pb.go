@@ -24,7 +24,7 @@ var File_holdfast_v1_registry_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a(holdfast/v1/registry_conversations.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a!holdfast/v1/registry_outbox.proto\x1a\"holdfast/v1/registry_permits.proto\x1a$holdfast/v1/registry_processes.proto\x1a$holdfast/v1/registry_questions.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\x9bA\n" +
+	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a(holdfast/v1/registry_conversations.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a holdfast/v1/registry_locks.proto\x1a!holdfast/v1/registry_outbox.proto\x1a\"holdfast/v1/registry_permits.proto\x1a$holdfast/v1/registry_processes.proto\x1a$holdfast/v1/registry_questions.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\xa4C\n" +
 	"\bRegistry\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12S\n" +
 	"\fCloseSession\x12 .holdfast.v1.CloseSessionRequest\x1a!.holdfast.v1.CloseSessionResponse\x12P\n" +
@@ -61,7 +61,10 @@ const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\x0fGetProcessLease\x12#.holdfast.v1.GetProcessLeaseRequest\x1a$.holdfast.v1.GetProcessLeaseResponse\"\x03\x90\x02\x01\x12k\n" +
 	"\x14CompleteProcessLease\x12(.holdfast.v1.CompleteProcessLeaseRequest\x1a).holdfast.v1.CompleteProcessLeaseResponse\x12R\n" +
 	"\n" +
-	"CheckFence\x12\x1e.holdfast.v1.CheckFenceRequest\x1a\x1f.holdfast.v1.CheckFenceResponse\"\x03\x90\x02\x01\x12J\n" +
+	"CheckFence\x12\x1e.holdfast.v1.CheckFenceRequest\x1a\x1f.holdfast.v1.CheckFenceResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\vAcquireLock\x12\x1f.holdfast.v1.AcquireLockRequest\x1a .holdfast.v1.AcquireLockResponse\x12O\n" +
+	"\tListLocks\x12\x1d.holdfast.v1.ListLocksRequest\x1a\x1e.holdfast.v1.ListLocksResponse\"\x03\x90\x02\x01\x12d\n" +
+	"\x10AwaitLockChanges\x12$.holdfast.v1.AwaitLockChangesRequest\x1a%.holdfast.v1.AwaitLockChangesResponse\"\x03\x90\x02\x01\x12J\n" +
 	"\tClaimNext\x12\x1d.holdfast.v1.ClaimNextRequest\x1a\x1e.holdfast.v1.ClaimNextResponse\x12\\\n" +
 	"\x0fReleaseForRetry\x12#.holdfast.v1.ReleaseForRetryRequest\x1a$.holdfast.v1.ReleaseForRetryResponse\x12;\n" +
 	"\x04Park\x12\x18.holdfast.v1.ParkRequest\x1a\x19.holdfast.v1.ParkResponse\x12V\n" +
@@ -162,156 +165,162 @@ var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*GetProcessLeaseRequest)(nil),            // 31: holdfast.v1.GetProcessLeaseRequest
 	(*CompleteProcessLeaseRequest)(nil),       // 32: holdfast.v1.CompleteProcessLeaseRequest
 	(*CheckFenceRequest)(nil),                 // 33: holdfast.v1.CheckFenceRequest
-	(*ClaimNextRequest)(nil),                  // 34: holdfast.v1.ClaimNextRequest
-	(*ReleaseForRetryRequest)(nil),            // 35: holdfast.v1.ReleaseForRetryRequest
-	(*ParkRequest)(nil),                       // 36: holdfast.v1.ParkRequest
-	(*UpdateProcessRequest)(nil),              // 37: holdfast.v1.UpdateProcessRequest
-	(*WorkCountsRequest)(nil),                 // 38: holdfast.v1.WorkCountsRequest
-	(*BatchRequest)(nil),                      // 39: holdfast.v1.BatchRequest
-	(*PruneTerminalProcessesRequest)(nil),     // 40: holdfast.v1.PruneTerminalProcessesRequest
-	(*PruneProcessesRequest)(nil),             // 41: holdfast.v1.PruneProcessesRequest
-	(*SetRetentionRequest)(nil),               // 42: holdfast.v1.SetRetentionRequest
-	(*RemoveRetentionRequest)(nil),            // 43: holdfast.v1.RemoveRetentionRequest
-	(*ListRetentionRequest)(nil),              // 44: holdfast.v1.ListRetentionRequest
-	(*DeclareScheduleRequest)(nil),            // 45: holdfast.v1.DeclareScheduleRequest
-	(*SetScheduleRequest)(nil),                // 46: holdfast.v1.SetScheduleRequest
-	(*RemoveScheduleRequest)(nil),             // 47: holdfast.v1.RemoveScheduleRequest
-	(*PauseScheduleRequest)(nil),              // 48: holdfast.v1.PauseScheduleRequest
-	(*ResumeScheduleRequest)(nil),             // 49: holdfast.v1.ResumeScheduleRequest
-	(*RunScheduleRequest)(nil),                // 50: holdfast.v1.RunScheduleRequest
-	(*ListSchedulesRequest)(nil),              // 51: holdfast.v1.ListSchedulesRequest
-	(*SetLimitRequest)(nil),                   // 52: holdfast.v1.SetLimitRequest
-	(*RemoveLimitRequest)(nil),                // 53: holdfast.v1.RemoveLimitRequest
-	(*PauseLimitRequest)(nil),                 // 54: holdfast.v1.PauseLimitRequest
-	(*ResumeLimitRequest)(nil),                // 55: holdfast.v1.ResumeLimitRequest
-	(*PreviewLimitRequest)(nil),               // 56: holdfast.v1.PreviewLimitRequest
-	(*ListLimitsRequest)(nil),                 // 57: holdfast.v1.ListLimitsRequest
-	(*ListLimitKeysRequest)(nil),              // 58: holdfast.v1.ListLimitKeysRequest
-	(*AcquirePermitsRequest)(nil),             // 59: holdfast.v1.AcquirePermitsRequest
-	(*AwaitPermitsRequest)(nil),               // 60: holdfast.v1.AwaitPermitsRequest
-	(*RaiseBudgetRequest)(nil),                // 61: holdfast.v1.RaiseBudgetRequest
-	(*ContinueAsNewRequest)(nil),              // 62: holdfast.v1.ContinueAsNewRequest
-	(*SignalOrRegisterRequest)(nil),           // 63: holdfast.v1.SignalOrRegisterRequest
-	(*ListQuestionsRequest)(nil),              // 64: holdfast.v1.ListQuestionsRequest
-	(*ContinueProcessRequest)(nil),            // 65: holdfast.v1.ContinueProcessRequest
-	(*PreviewContinueRequest)(nil),            // 66: holdfast.v1.PreviewContinueRequest
-	(*CancelFailureHandlerRequest)(nil),       // 67: holdfast.v1.CancelFailureHandlerRequest
-	(*EarlierEventsRequest)(nil),              // 68: holdfast.v1.EarlierEventsRequest
-	(*StartBulkRequest)(nil),                  // 69: holdfast.v1.StartBulkRequest
-	(*PreviewBulkRequest)(nil),                // 70: holdfast.v1.PreviewBulkRequest
-	(*SetBulkStateRequest)(nil),               // 71: holdfast.v1.SetBulkStateRequest
-	(*RemoveBulkRequest)(nil),                 // 72: holdfast.v1.RemoveBulkRequest
-	(*GetBulkRequest)(nil),                    // 73: holdfast.v1.GetBulkRequest
-	(*ListBulksRequest)(nil),                  // 74: holdfast.v1.ListBulksRequest
-	(*ListBulkRefusalsRequest)(nil),           // 75: holdfast.v1.ListBulkRefusalsRequest
-	(*FinishProcessesRequest)(nil),            // 76: holdfast.v1.FinishProcessesRequest
-	(*AppendEventsRequest)(nil),               // 77: holdfast.v1.AppendEventsRequest
-	(*SearchProcessesRequest)(nil),            // 78: holdfast.v1.SearchProcessesRequest
-	(*ActivityRequest)(nil),                   // 79: holdfast.v1.ActivityRequest
-	(*ListWorkersRequest)(nil),                // 80: holdfast.v1.ListWorkersRequest
-	(*ReportWorkerRequest)(nil),               // 81: holdfast.v1.ReportWorkerRequest
-	(*RegisterArchiveRequest)(nil),            // 82: holdfast.v1.RegisterArchiveRequest
-	(*DropArchiveRequest)(nil),                // 83: holdfast.v1.DropArchiveRequest
-	(*GetArchiveRequest)(nil),                 // 84: holdfast.v1.GetArchiveRequest
-	(*ReadBacklogRequest)(nil),                // 85: holdfast.v1.ReadBacklogRequest
-	(*AdvanceArchiveRequest)(nil),             // 86: holdfast.v1.AdvanceArchiveRequest
-	(*AcquireOutboxRequest)(nil),              // 87: holdfast.v1.AcquireOutboxRequest
-	(*DeliverOutboxRequest)(nil),              // 88: holdfast.v1.DeliverOutboxRequest
-	(*NeededStepsRequest)(nil),                // 89: holdfast.v1.NeededStepsRequest
-	(*ListOutboxesRequest)(nil),               // 90: holdfast.v1.ListOutboxesRequest
-	(*DropOutboxRequest)(nil),                 // 91: holdfast.v1.DropOutboxRequest
-	(*OpenSessionResponse)(nil),               // 92: holdfast.v1.OpenSessionResponse
-	(*CloseSessionResponse)(nil),              // 93: holdfast.v1.CloseSessionResponse
-	(*SettleWriteResponse)(nil),               // 94: holdfast.v1.SettleWriteResponse
-	(*DurabilityTierResponse)(nil),            // 95: holdfast.v1.DurabilityTierResponse
-	(*RegisterProcessResponse)(nil),           // 96: holdfast.v1.RegisterProcessResponse
-	(*SetExternalRefResponse)(nil),            // 97: holdfast.v1.SetExternalRefResponse
-	(*GetProcessResponse)(nil),                // 98: holdfast.v1.GetProcessResponse
-	(*ListProcessesResponse)(nil),             // 99: holdfast.v1.ListProcessesResponse
-	(*ListNonTerminalResponse)(nil),           // 100: holdfast.v1.ListNonTerminalResponse
-	(*CompleteProcessResponse)(nil),           // 101: holdfast.v1.CompleteProcessResponse
-	(*RecordFirstStartedResponse)(nil),        // 102: holdfast.v1.RecordFirstStartedResponse
-	(*RequestProcessAbandonResponse)(nil),     // 103: holdfast.v1.RequestProcessAbandonResponse
-	(*SetProcessWaitResponse)(nil),            // 104: holdfast.v1.SetProcessWaitResponse
-	(*ClearProcessWaitResponse)(nil),          // 105: holdfast.v1.ClearProcessWaitResponse
-	(*AppendEventResponse)(nil),               // 106: holdfast.v1.AppendEventResponse
-	(*EventsAfterResponse)(nil),               // 107: holdfast.v1.EventsAfterResponse
-	(*CountEventsThroughResponse)(nil),        // 108: holdfast.v1.CountEventsThroughResponse
-	(*RecentEventsResponse)(nil),              // 109: holdfast.v1.RecentEventsResponse
-	(*WakeEventsAfterResponse)(nil),           // 110: holdfast.v1.WakeEventsAfterResponse
-	(*AckWakeResponse)(nil),                   // 111: holdfast.v1.AckWakeResponse
-	(*GrantHandleResponse)(nil),               // 112: holdfast.v1.GrantHandleResponse
-	(*RevokeHandleResponse)(nil),              // 113: holdfast.v1.RevokeHandleResponse
-	(*TransferHandleGrantsResponse)(nil),      // 114: holdfast.v1.TransferHandleGrantsResponse
-	(*ListHandleGrantsResponse)(nil),          // 115: holdfast.v1.ListHandleGrantsResponse
-	(*ListLiveHandleGrantsResponse)(nil),      // 116: holdfast.v1.ListLiveHandleGrantsResponse
-	(*HasHandleGrantResponse)(nil),            // 117: holdfast.v1.HasHandleGrantResponse
-	(*HandleGrantsForProcessResponse)(nil),    // 118: holdfast.v1.HandleGrantsForProcessResponse
-	(*DeleteSessionProcessStateResponse)(nil), // 119: holdfast.v1.DeleteSessionProcessStateResponse
-	(*ClaimProcessLeaseResponse)(nil),         // 120: holdfast.v1.ClaimProcessLeaseResponse
-	(*ReclaimProcessLeaseResponse)(nil),       // 121: holdfast.v1.ReclaimProcessLeaseResponse
-	(*RenewProcessLeaseResponse)(nil),         // 122: holdfast.v1.RenewProcessLeaseResponse
-	(*GetProcessLeaseResponse)(nil),           // 123: holdfast.v1.GetProcessLeaseResponse
-	(*CompleteProcessLeaseResponse)(nil),      // 124: holdfast.v1.CompleteProcessLeaseResponse
-	(*CheckFenceResponse)(nil),                // 125: holdfast.v1.CheckFenceResponse
-	(*ClaimNextResponse)(nil),                 // 126: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryResponse)(nil),           // 127: holdfast.v1.ReleaseForRetryResponse
-	(*ParkResponse)(nil),                      // 128: holdfast.v1.ParkResponse
-	(*UpdateProcessResponse)(nil),             // 129: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsResponse)(nil),                // 130: holdfast.v1.WorkCountsResponse
-	(*BatchResponse)(nil),                     // 131: holdfast.v1.BatchResponse
-	(*PruneTerminalProcessesResponse)(nil),    // 132: holdfast.v1.PruneTerminalProcessesResponse
-	(*PruneProcessesResponse)(nil),            // 133: holdfast.v1.PruneProcessesResponse
-	(*SetRetentionResponse)(nil),              // 134: holdfast.v1.SetRetentionResponse
-	(*RemoveRetentionResponse)(nil),           // 135: holdfast.v1.RemoveRetentionResponse
-	(*ListRetentionResponse)(nil),             // 136: holdfast.v1.ListRetentionResponse
-	(*DeclareScheduleResponse)(nil),           // 137: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleResponse)(nil),               // 138: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleResponse)(nil),            // 139: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleResponse)(nil),             // 140: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleResponse)(nil),            // 141: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleResponse)(nil),               // 142: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesResponse)(nil),             // 143: holdfast.v1.ListSchedulesResponse
-	(*SetLimitResponse)(nil),                  // 144: holdfast.v1.SetLimitResponse
-	(*RemoveLimitResponse)(nil),               // 145: holdfast.v1.RemoveLimitResponse
-	(*PauseLimitResponse)(nil),                // 146: holdfast.v1.PauseLimitResponse
-	(*ResumeLimitResponse)(nil),               // 147: holdfast.v1.ResumeLimitResponse
-	(*PreviewLimitResponse)(nil),              // 148: holdfast.v1.PreviewLimitResponse
-	(*ListLimitsResponse)(nil),                // 149: holdfast.v1.ListLimitsResponse
-	(*ListLimitKeysResponse)(nil),             // 150: holdfast.v1.ListLimitKeysResponse
-	(*AcquirePermitsResponse)(nil),            // 151: holdfast.v1.AcquirePermitsResponse
-	(*AwaitPermitsResponse)(nil),              // 152: holdfast.v1.AwaitPermitsResponse
-	(*RaiseBudgetResponse)(nil),               // 153: holdfast.v1.RaiseBudgetResponse
-	(*ContinueAsNewResponse)(nil),             // 154: holdfast.v1.ContinueAsNewResponse
-	(*SignalOrRegisterResponse)(nil),          // 155: holdfast.v1.SignalOrRegisterResponse
-	(*ListQuestionsResponse)(nil),             // 156: holdfast.v1.ListQuestionsResponse
-	(*ContinueProcessResponse)(nil),           // 157: holdfast.v1.ContinueProcessResponse
-	(*PreviewContinueResponse)(nil),           // 158: holdfast.v1.PreviewContinueResponse
-	(*CancelFailureHandlerResponse)(nil),      // 159: holdfast.v1.CancelFailureHandlerResponse
-	(*EarlierEventsResponse)(nil),             // 160: holdfast.v1.EarlierEventsResponse
-	(*StartBulkResponse)(nil),                 // 161: holdfast.v1.StartBulkResponse
-	(*PreviewBulkResponse)(nil),               // 162: holdfast.v1.PreviewBulkResponse
-	(*SetBulkStateResponse)(nil),              // 163: holdfast.v1.SetBulkStateResponse
-	(*RemoveBulkResponse)(nil),                // 164: holdfast.v1.RemoveBulkResponse
-	(*GetBulkResponse)(nil),                   // 165: holdfast.v1.GetBulkResponse
-	(*ListBulksResponse)(nil),                 // 166: holdfast.v1.ListBulksResponse
-	(*ListBulkRefusalsResponse)(nil),          // 167: holdfast.v1.ListBulkRefusalsResponse
-	(*FinishProcessesResponse)(nil),           // 168: holdfast.v1.FinishProcessesResponse
-	(*AppendEventsResponse)(nil),              // 169: holdfast.v1.AppendEventsResponse
-	(*SearchProcessesResponse)(nil),           // 170: holdfast.v1.SearchProcessesResponse
-	(*ActivityResponse)(nil),                  // 171: holdfast.v1.ActivityResponse
-	(*ListWorkersResponse)(nil),               // 172: holdfast.v1.ListWorkersResponse
-	(*ReportWorkerResponse)(nil),              // 173: holdfast.v1.ReportWorkerResponse
-	(*RegisterArchiveResponse)(nil),           // 174: holdfast.v1.RegisterArchiveResponse
-	(*DropArchiveResponse)(nil),               // 175: holdfast.v1.DropArchiveResponse
-	(*GetArchiveResponse)(nil),                // 176: holdfast.v1.GetArchiveResponse
-	(*ReadBacklogResponse)(nil),               // 177: holdfast.v1.ReadBacklogResponse
-	(*AdvanceArchiveResponse)(nil),            // 178: holdfast.v1.AdvanceArchiveResponse
-	(*AcquireOutboxResponse)(nil),             // 179: holdfast.v1.AcquireOutboxResponse
-	(*DeliverOutboxResponse)(nil),             // 180: holdfast.v1.DeliverOutboxResponse
-	(*NeededStepsResponse)(nil),               // 181: holdfast.v1.NeededStepsResponse
-	(*ListOutboxesResponse)(nil),              // 182: holdfast.v1.ListOutboxesResponse
-	(*DropOutboxResponse)(nil),                // 183: holdfast.v1.DropOutboxResponse
+	(*AcquireLockRequest)(nil),                // 34: holdfast.v1.AcquireLockRequest
+	(*ListLocksRequest)(nil),                  // 35: holdfast.v1.ListLocksRequest
+	(*AwaitLockChangesRequest)(nil),           // 36: holdfast.v1.AwaitLockChangesRequest
+	(*ClaimNextRequest)(nil),                  // 37: holdfast.v1.ClaimNextRequest
+	(*ReleaseForRetryRequest)(nil),            // 38: holdfast.v1.ReleaseForRetryRequest
+	(*ParkRequest)(nil),                       // 39: holdfast.v1.ParkRequest
+	(*UpdateProcessRequest)(nil),              // 40: holdfast.v1.UpdateProcessRequest
+	(*WorkCountsRequest)(nil),                 // 41: holdfast.v1.WorkCountsRequest
+	(*BatchRequest)(nil),                      // 42: holdfast.v1.BatchRequest
+	(*PruneTerminalProcessesRequest)(nil),     // 43: holdfast.v1.PruneTerminalProcessesRequest
+	(*PruneProcessesRequest)(nil),             // 44: holdfast.v1.PruneProcessesRequest
+	(*SetRetentionRequest)(nil),               // 45: holdfast.v1.SetRetentionRequest
+	(*RemoveRetentionRequest)(nil),            // 46: holdfast.v1.RemoveRetentionRequest
+	(*ListRetentionRequest)(nil),              // 47: holdfast.v1.ListRetentionRequest
+	(*DeclareScheduleRequest)(nil),            // 48: holdfast.v1.DeclareScheduleRequest
+	(*SetScheduleRequest)(nil),                // 49: holdfast.v1.SetScheduleRequest
+	(*RemoveScheduleRequest)(nil),             // 50: holdfast.v1.RemoveScheduleRequest
+	(*PauseScheduleRequest)(nil),              // 51: holdfast.v1.PauseScheduleRequest
+	(*ResumeScheduleRequest)(nil),             // 52: holdfast.v1.ResumeScheduleRequest
+	(*RunScheduleRequest)(nil),                // 53: holdfast.v1.RunScheduleRequest
+	(*ListSchedulesRequest)(nil),              // 54: holdfast.v1.ListSchedulesRequest
+	(*SetLimitRequest)(nil),                   // 55: holdfast.v1.SetLimitRequest
+	(*RemoveLimitRequest)(nil),                // 56: holdfast.v1.RemoveLimitRequest
+	(*PauseLimitRequest)(nil),                 // 57: holdfast.v1.PauseLimitRequest
+	(*ResumeLimitRequest)(nil),                // 58: holdfast.v1.ResumeLimitRequest
+	(*PreviewLimitRequest)(nil),               // 59: holdfast.v1.PreviewLimitRequest
+	(*ListLimitsRequest)(nil),                 // 60: holdfast.v1.ListLimitsRequest
+	(*ListLimitKeysRequest)(nil),              // 61: holdfast.v1.ListLimitKeysRequest
+	(*AcquirePermitsRequest)(nil),             // 62: holdfast.v1.AcquirePermitsRequest
+	(*AwaitPermitsRequest)(nil),               // 63: holdfast.v1.AwaitPermitsRequest
+	(*RaiseBudgetRequest)(nil),                // 64: holdfast.v1.RaiseBudgetRequest
+	(*ContinueAsNewRequest)(nil),              // 65: holdfast.v1.ContinueAsNewRequest
+	(*SignalOrRegisterRequest)(nil),           // 66: holdfast.v1.SignalOrRegisterRequest
+	(*ListQuestionsRequest)(nil),              // 67: holdfast.v1.ListQuestionsRequest
+	(*ContinueProcessRequest)(nil),            // 68: holdfast.v1.ContinueProcessRequest
+	(*PreviewContinueRequest)(nil),            // 69: holdfast.v1.PreviewContinueRequest
+	(*CancelFailureHandlerRequest)(nil),       // 70: holdfast.v1.CancelFailureHandlerRequest
+	(*EarlierEventsRequest)(nil),              // 71: holdfast.v1.EarlierEventsRequest
+	(*StartBulkRequest)(nil),                  // 72: holdfast.v1.StartBulkRequest
+	(*PreviewBulkRequest)(nil),                // 73: holdfast.v1.PreviewBulkRequest
+	(*SetBulkStateRequest)(nil),               // 74: holdfast.v1.SetBulkStateRequest
+	(*RemoveBulkRequest)(nil),                 // 75: holdfast.v1.RemoveBulkRequest
+	(*GetBulkRequest)(nil),                    // 76: holdfast.v1.GetBulkRequest
+	(*ListBulksRequest)(nil),                  // 77: holdfast.v1.ListBulksRequest
+	(*ListBulkRefusalsRequest)(nil),           // 78: holdfast.v1.ListBulkRefusalsRequest
+	(*FinishProcessesRequest)(nil),            // 79: holdfast.v1.FinishProcessesRequest
+	(*AppendEventsRequest)(nil),               // 80: holdfast.v1.AppendEventsRequest
+	(*SearchProcessesRequest)(nil),            // 81: holdfast.v1.SearchProcessesRequest
+	(*ActivityRequest)(nil),                   // 82: holdfast.v1.ActivityRequest
+	(*ListWorkersRequest)(nil),                // 83: holdfast.v1.ListWorkersRequest
+	(*ReportWorkerRequest)(nil),               // 84: holdfast.v1.ReportWorkerRequest
+	(*RegisterArchiveRequest)(nil),            // 85: holdfast.v1.RegisterArchiveRequest
+	(*DropArchiveRequest)(nil),                // 86: holdfast.v1.DropArchiveRequest
+	(*GetArchiveRequest)(nil),                 // 87: holdfast.v1.GetArchiveRequest
+	(*ReadBacklogRequest)(nil),                // 88: holdfast.v1.ReadBacklogRequest
+	(*AdvanceArchiveRequest)(nil),             // 89: holdfast.v1.AdvanceArchiveRequest
+	(*AcquireOutboxRequest)(nil),              // 90: holdfast.v1.AcquireOutboxRequest
+	(*DeliverOutboxRequest)(nil),              // 91: holdfast.v1.DeliverOutboxRequest
+	(*NeededStepsRequest)(nil),                // 92: holdfast.v1.NeededStepsRequest
+	(*ListOutboxesRequest)(nil),               // 93: holdfast.v1.ListOutboxesRequest
+	(*DropOutboxRequest)(nil),                 // 94: holdfast.v1.DropOutboxRequest
+	(*OpenSessionResponse)(nil),               // 95: holdfast.v1.OpenSessionResponse
+	(*CloseSessionResponse)(nil),              // 96: holdfast.v1.CloseSessionResponse
+	(*SettleWriteResponse)(nil),               // 97: holdfast.v1.SettleWriteResponse
+	(*DurabilityTierResponse)(nil),            // 98: holdfast.v1.DurabilityTierResponse
+	(*RegisterProcessResponse)(nil),           // 99: holdfast.v1.RegisterProcessResponse
+	(*SetExternalRefResponse)(nil),            // 100: holdfast.v1.SetExternalRefResponse
+	(*GetProcessResponse)(nil),                // 101: holdfast.v1.GetProcessResponse
+	(*ListProcessesResponse)(nil),             // 102: holdfast.v1.ListProcessesResponse
+	(*ListNonTerminalResponse)(nil),           // 103: holdfast.v1.ListNonTerminalResponse
+	(*CompleteProcessResponse)(nil),           // 104: holdfast.v1.CompleteProcessResponse
+	(*RecordFirstStartedResponse)(nil),        // 105: holdfast.v1.RecordFirstStartedResponse
+	(*RequestProcessAbandonResponse)(nil),     // 106: holdfast.v1.RequestProcessAbandonResponse
+	(*SetProcessWaitResponse)(nil),            // 107: holdfast.v1.SetProcessWaitResponse
+	(*ClearProcessWaitResponse)(nil),          // 108: holdfast.v1.ClearProcessWaitResponse
+	(*AppendEventResponse)(nil),               // 109: holdfast.v1.AppendEventResponse
+	(*EventsAfterResponse)(nil),               // 110: holdfast.v1.EventsAfterResponse
+	(*CountEventsThroughResponse)(nil),        // 111: holdfast.v1.CountEventsThroughResponse
+	(*RecentEventsResponse)(nil),              // 112: holdfast.v1.RecentEventsResponse
+	(*WakeEventsAfterResponse)(nil),           // 113: holdfast.v1.WakeEventsAfterResponse
+	(*AckWakeResponse)(nil),                   // 114: holdfast.v1.AckWakeResponse
+	(*GrantHandleResponse)(nil),               // 115: holdfast.v1.GrantHandleResponse
+	(*RevokeHandleResponse)(nil),              // 116: holdfast.v1.RevokeHandleResponse
+	(*TransferHandleGrantsResponse)(nil),      // 117: holdfast.v1.TransferHandleGrantsResponse
+	(*ListHandleGrantsResponse)(nil),          // 118: holdfast.v1.ListHandleGrantsResponse
+	(*ListLiveHandleGrantsResponse)(nil),      // 119: holdfast.v1.ListLiveHandleGrantsResponse
+	(*HasHandleGrantResponse)(nil),            // 120: holdfast.v1.HasHandleGrantResponse
+	(*HandleGrantsForProcessResponse)(nil),    // 121: holdfast.v1.HandleGrantsForProcessResponse
+	(*DeleteSessionProcessStateResponse)(nil), // 122: holdfast.v1.DeleteSessionProcessStateResponse
+	(*ClaimProcessLeaseResponse)(nil),         // 123: holdfast.v1.ClaimProcessLeaseResponse
+	(*ReclaimProcessLeaseResponse)(nil),       // 124: holdfast.v1.ReclaimProcessLeaseResponse
+	(*RenewProcessLeaseResponse)(nil),         // 125: holdfast.v1.RenewProcessLeaseResponse
+	(*GetProcessLeaseResponse)(nil),           // 126: holdfast.v1.GetProcessLeaseResponse
+	(*CompleteProcessLeaseResponse)(nil),      // 127: holdfast.v1.CompleteProcessLeaseResponse
+	(*CheckFenceResponse)(nil),                // 128: holdfast.v1.CheckFenceResponse
+	(*AcquireLockResponse)(nil),               // 129: holdfast.v1.AcquireLockResponse
+	(*ListLocksResponse)(nil),                 // 130: holdfast.v1.ListLocksResponse
+	(*AwaitLockChangesResponse)(nil),          // 131: holdfast.v1.AwaitLockChangesResponse
+	(*ClaimNextResponse)(nil),                 // 132: holdfast.v1.ClaimNextResponse
+	(*ReleaseForRetryResponse)(nil),           // 133: holdfast.v1.ReleaseForRetryResponse
+	(*ParkResponse)(nil),                      // 134: holdfast.v1.ParkResponse
+	(*UpdateProcessResponse)(nil),             // 135: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsResponse)(nil),                // 136: holdfast.v1.WorkCountsResponse
+	(*BatchResponse)(nil),                     // 137: holdfast.v1.BatchResponse
+	(*PruneTerminalProcessesResponse)(nil),    // 138: holdfast.v1.PruneTerminalProcessesResponse
+	(*PruneProcessesResponse)(nil),            // 139: holdfast.v1.PruneProcessesResponse
+	(*SetRetentionResponse)(nil),              // 140: holdfast.v1.SetRetentionResponse
+	(*RemoveRetentionResponse)(nil),           // 141: holdfast.v1.RemoveRetentionResponse
+	(*ListRetentionResponse)(nil),             // 142: holdfast.v1.ListRetentionResponse
+	(*DeclareScheduleResponse)(nil),           // 143: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleResponse)(nil),               // 144: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleResponse)(nil),            // 145: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleResponse)(nil),             // 146: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleResponse)(nil),            // 147: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleResponse)(nil),               // 148: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesResponse)(nil),             // 149: holdfast.v1.ListSchedulesResponse
+	(*SetLimitResponse)(nil),                  // 150: holdfast.v1.SetLimitResponse
+	(*RemoveLimitResponse)(nil),               // 151: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitResponse)(nil),                // 152: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitResponse)(nil),               // 153: holdfast.v1.ResumeLimitResponse
+	(*PreviewLimitResponse)(nil),              // 154: holdfast.v1.PreviewLimitResponse
+	(*ListLimitsResponse)(nil),                // 155: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysResponse)(nil),             // 156: holdfast.v1.ListLimitKeysResponse
+	(*AcquirePermitsResponse)(nil),            // 157: holdfast.v1.AcquirePermitsResponse
+	(*AwaitPermitsResponse)(nil),              // 158: holdfast.v1.AwaitPermitsResponse
+	(*RaiseBudgetResponse)(nil),               // 159: holdfast.v1.RaiseBudgetResponse
+	(*ContinueAsNewResponse)(nil),             // 160: holdfast.v1.ContinueAsNewResponse
+	(*SignalOrRegisterResponse)(nil),          // 161: holdfast.v1.SignalOrRegisterResponse
+	(*ListQuestionsResponse)(nil),             // 162: holdfast.v1.ListQuestionsResponse
+	(*ContinueProcessResponse)(nil),           // 163: holdfast.v1.ContinueProcessResponse
+	(*PreviewContinueResponse)(nil),           // 164: holdfast.v1.PreviewContinueResponse
+	(*CancelFailureHandlerResponse)(nil),      // 165: holdfast.v1.CancelFailureHandlerResponse
+	(*EarlierEventsResponse)(nil),             // 166: holdfast.v1.EarlierEventsResponse
+	(*StartBulkResponse)(nil),                 // 167: holdfast.v1.StartBulkResponse
+	(*PreviewBulkResponse)(nil),               // 168: holdfast.v1.PreviewBulkResponse
+	(*SetBulkStateResponse)(nil),              // 169: holdfast.v1.SetBulkStateResponse
+	(*RemoveBulkResponse)(nil),                // 170: holdfast.v1.RemoveBulkResponse
+	(*GetBulkResponse)(nil),                   // 171: holdfast.v1.GetBulkResponse
+	(*ListBulksResponse)(nil),                 // 172: holdfast.v1.ListBulksResponse
+	(*ListBulkRefusalsResponse)(nil),          // 173: holdfast.v1.ListBulkRefusalsResponse
+	(*FinishProcessesResponse)(nil),           // 174: holdfast.v1.FinishProcessesResponse
+	(*AppendEventsResponse)(nil),              // 175: holdfast.v1.AppendEventsResponse
+	(*SearchProcessesResponse)(nil),           // 176: holdfast.v1.SearchProcessesResponse
+	(*ActivityResponse)(nil),                  // 177: holdfast.v1.ActivityResponse
+	(*ListWorkersResponse)(nil),               // 178: holdfast.v1.ListWorkersResponse
+	(*ReportWorkerResponse)(nil),              // 179: holdfast.v1.ReportWorkerResponse
+	(*RegisterArchiveResponse)(nil),           // 180: holdfast.v1.RegisterArchiveResponse
+	(*DropArchiveResponse)(nil),               // 181: holdfast.v1.DropArchiveResponse
+	(*GetArchiveResponse)(nil),                // 182: holdfast.v1.GetArchiveResponse
+	(*ReadBacklogResponse)(nil),               // 183: holdfast.v1.ReadBacklogResponse
+	(*AdvanceArchiveResponse)(nil),            // 184: holdfast.v1.AdvanceArchiveResponse
+	(*AcquireOutboxResponse)(nil),             // 185: holdfast.v1.AcquireOutboxResponse
+	(*DeliverOutboxResponse)(nil),             // 186: holdfast.v1.DeliverOutboxResponse
+	(*NeededStepsResponse)(nil),               // 187: holdfast.v1.NeededStepsResponse
+	(*ListOutboxesResponse)(nil),              // 188: holdfast.v1.ListOutboxesResponse
+	(*DropOutboxResponse)(nil),                // 189: holdfast.v1.DropOutboxResponse
 }
 var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.Registry.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
@@ -348,158 +357,164 @@ var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	31,  // 31: holdfast.v1.Registry.GetProcessLease:input_type -> holdfast.v1.GetProcessLeaseRequest
 	32,  // 32: holdfast.v1.Registry.CompleteProcessLease:input_type -> holdfast.v1.CompleteProcessLeaseRequest
 	33,  // 33: holdfast.v1.Registry.CheckFence:input_type -> holdfast.v1.CheckFenceRequest
-	34,  // 34: holdfast.v1.Registry.ClaimNext:input_type -> holdfast.v1.ClaimNextRequest
-	35,  // 35: holdfast.v1.Registry.ReleaseForRetry:input_type -> holdfast.v1.ReleaseForRetryRequest
-	36,  // 36: holdfast.v1.Registry.Park:input_type -> holdfast.v1.ParkRequest
-	37,  // 37: holdfast.v1.Registry.UpdateProcess:input_type -> holdfast.v1.UpdateProcessRequest
-	38,  // 38: holdfast.v1.Registry.WorkCounts:input_type -> holdfast.v1.WorkCountsRequest
-	39,  // 39: holdfast.v1.Registry.Batch:input_type -> holdfast.v1.BatchRequest
-	40,  // 40: holdfast.v1.Registry.PruneTerminalProcesses:input_type -> holdfast.v1.PruneTerminalProcessesRequest
-	41,  // 41: holdfast.v1.Registry.PruneProcesses:input_type -> holdfast.v1.PruneProcessesRequest
-	42,  // 42: holdfast.v1.Registry.SetRetention:input_type -> holdfast.v1.SetRetentionRequest
-	43,  // 43: holdfast.v1.Registry.RemoveRetention:input_type -> holdfast.v1.RemoveRetentionRequest
-	44,  // 44: holdfast.v1.Registry.ListRetention:input_type -> holdfast.v1.ListRetentionRequest
-	45,  // 45: holdfast.v1.Registry.DeclareSchedule:input_type -> holdfast.v1.DeclareScheduleRequest
-	46,  // 46: holdfast.v1.Registry.SetSchedule:input_type -> holdfast.v1.SetScheduleRequest
-	47,  // 47: holdfast.v1.Registry.RemoveSchedule:input_type -> holdfast.v1.RemoveScheduleRequest
-	48,  // 48: holdfast.v1.Registry.PauseSchedule:input_type -> holdfast.v1.PauseScheduleRequest
-	49,  // 49: holdfast.v1.Registry.ResumeSchedule:input_type -> holdfast.v1.ResumeScheduleRequest
-	50,  // 50: holdfast.v1.Registry.RunSchedule:input_type -> holdfast.v1.RunScheduleRequest
-	51,  // 51: holdfast.v1.Registry.ListSchedules:input_type -> holdfast.v1.ListSchedulesRequest
-	52,  // 52: holdfast.v1.Registry.SetLimit:input_type -> holdfast.v1.SetLimitRequest
-	53,  // 53: holdfast.v1.Registry.RemoveLimit:input_type -> holdfast.v1.RemoveLimitRequest
-	54,  // 54: holdfast.v1.Registry.PauseLimit:input_type -> holdfast.v1.PauseLimitRequest
-	55,  // 55: holdfast.v1.Registry.ResumeLimit:input_type -> holdfast.v1.ResumeLimitRequest
-	56,  // 56: holdfast.v1.Registry.PreviewLimit:input_type -> holdfast.v1.PreviewLimitRequest
-	57,  // 57: holdfast.v1.Registry.ListLimits:input_type -> holdfast.v1.ListLimitsRequest
-	58,  // 58: holdfast.v1.Registry.ListLimitKeys:input_type -> holdfast.v1.ListLimitKeysRequest
-	59,  // 59: holdfast.v1.Registry.AcquirePermits:input_type -> holdfast.v1.AcquirePermitsRequest
-	60,  // 60: holdfast.v1.Registry.AwaitPermits:input_type -> holdfast.v1.AwaitPermitsRequest
-	61,  // 61: holdfast.v1.Registry.RaiseBudget:input_type -> holdfast.v1.RaiseBudgetRequest
-	62,  // 62: holdfast.v1.Registry.ContinueAsNew:input_type -> holdfast.v1.ContinueAsNewRequest
-	63,  // 63: holdfast.v1.Registry.SignalOrRegister:input_type -> holdfast.v1.SignalOrRegisterRequest
-	64,  // 64: holdfast.v1.Registry.ListQuestions:input_type -> holdfast.v1.ListQuestionsRequest
-	65,  // 65: holdfast.v1.Registry.ContinueProcess:input_type -> holdfast.v1.ContinueProcessRequest
-	66,  // 66: holdfast.v1.Registry.PreviewContinue:input_type -> holdfast.v1.PreviewContinueRequest
-	67,  // 67: holdfast.v1.Registry.CancelFailureHandler:input_type -> holdfast.v1.CancelFailureHandlerRequest
-	68,  // 68: holdfast.v1.Registry.EarlierEvents:input_type -> holdfast.v1.EarlierEventsRequest
-	69,  // 69: holdfast.v1.Registry.StartBulk:input_type -> holdfast.v1.StartBulkRequest
-	70,  // 70: holdfast.v1.Registry.PreviewBulk:input_type -> holdfast.v1.PreviewBulkRequest
-	71,  // 71: holdfast.v1.Registry.SetBulkState:input_type -> holdfast.v1.SetBulkStateRequest
-	72,  // 72: holdfast.v1.Registry.RemoveBulk:input_type -> holdfast.v1.RemoveBulkRequest
-	73,  // 73: holdfast.v1.Registry.GetBulk:input_type -> holdfast.v1.GetBulkRequest
-	74,  // 74: holdfast.v1.Registry.ListBulks:input_type -> holdfast.v1.ListBulksRequest
-	75,  // 75: holdfast.v1.Registry.ListBulkRefusals:input_type -> holdfast.v1.ListBulkRefusalsRequest
-	76,  // 76: holdfast.v1.Registry.FinishProcesses:input_type -> holdfast.v1.FinishProcessesRequest
-	77,  // 77: holdfast.v1.Registry.AppendEvents:input_type -> holdfast.v1.AppendEventsRequest
-	78,  // 78: holdfast.v1.Registry.SearchProcesses:input_type -> holdfast.v1.SearchProcessesRequest
-	79,  // 79: holdfast.v1.Registry.Activity:input_type -> holdfast.v1.ActivityRequest
-	80,  // 80: holdfast.v1.Registry.ListWorkers:input_type -> holdfast.v1.ListWorkersRequest
-	81,  // 81: holdfast.v1.Registry.ReportWorker:input_type -> holdfast.v1.ReportWorkerRequest
-	82,  // 82: holdfast.v1.Registry.RegisterArchive:input_type -> holdfast.v1.RegisterArchiveRequest
-	83,  // 83: holdfast.v1.Registry.DropArchive:input_type -> holdfast.v1.DropArchiveRequest
-	84,  // 84: holdfast.v1.Registry.GetArchive:input_type -> holdfast.v1.GetArchiveRequest
-	85,  // 85: holdfast.v1.Registry.ReadBacklog:input_type -> holdfast.v1.ReadBacklogRequest
-	86,  // 86: holdfast.v1.Registry.AdvanceArchive:input_type -> holdfast.v1.AdvanceArchiveRequest
-	87,  // 87: holdfast.v1.Registry.AcquireOutbox:input_type -> holdfast.v1.AcquireOutboxRequest
-	88,  // 88: holdfast.v1.Registry.DeliverOutbox:input_type -> holdfast.v1.DeliverOutboxRequest
-	89,  // 89: holdfast.v1.Registry.NeededSteps:input_type -> holdfast.v1.NeededStepsRequest
-	90,  // 90: holdfast.v1.Registry.ListOutboxes:input_type -> holdfast.v1.ListOutboxesRequest
-	91,  // 91: holdfast.v1.Registry.DropOutbox:input_type -> holdfast.v1.DropOutboxRequest
-	92,  // 92: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	93,  // 93: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
-	94,  // 94: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
-	95,  // 95: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
-	96,  // 96: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
-	97,  // 97: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
-	98,  // 98: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
-	99,  // 99: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
-	100, // 100: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
-	101, // 101: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
-	102, // 102: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
-	103, // 103: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
-	104, // 104: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
-	105, // 105: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
-	106, // 106: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
-	107, // 107: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
-	108, // 108: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
-	109, // 109: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
-	110, // 110: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
-	111, // 111: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
-	112, // 112: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
-	113, // 113: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
-	114, // 114: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
-	115, // 115: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
-	116, // 116: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
-	117, // 117: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
-	118, // 118: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
-	119, // 119: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
-	120, // 120: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
-	121, // 121: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
-	122, // 122: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
-	123, // 123: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
-	124, // 124: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
-	125, // 125: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
-	126, // 126: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
-	127, // 127: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
-	128, // 128: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
-	129, // 129: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
-	130, // 130: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
-	131, // 131: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
-	132, // 132: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
-	133, // 133: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
-	134, // 134: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
-	135, // 135: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
-	136, // 136: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
-	137, // 137: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
-	138, // 138: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
-	139, // 139: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
-	140, // 140: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
-	141, // 141: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
-	142, // 142: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
-	143, // 143: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
-	144, // 144: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
-	145, // 145: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
-	146, // 146: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
-	147, // 147: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
-	148, // 148: holdfast.v1.Registry.PreviewLimit:output_type -> holdfast.v1.PreviewLimitResponse
-	149, // 149: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
-	150, // 150: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
-	151, // 151: holdfast.v1.Registry.AcquirePermits:output_type -> holdfast.v1.AcquirePermitsResponse
-	152, // 152: holdfast.v1.Registry.AwaitPermits:output_type -> holdfast.v1.AwaitPermitsResponse
-	153, // 153: holdfast.v1.Registry.RaiseBudget:output_type -> holdfast.v1.RaiseBudgetResponse
-	154, // 154: holdfast.v1.Registry.ContinueAsNew:output_type -> holdfast.v1.ContinueAsNewResponse
-	155, // 155: holdfast.v1.Registry.SignalOrRegister:output_type -> holdfast.v1.SignalOrRegisterResponse
-	156, // 156: holdfast.v1.Registry.ListQuestions:output_type -> holdfast.v1.ListQuestionsResponse
-	157, // 157: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
-	158, // 158: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
-	159, // 159: holdfast.v1.Registry.CancelFailureHandler:output_type -> holdfast.v1.CancelFailureHandlerResponse
-	160, // 160: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
-	161, // 161: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
-	162, // 162: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
-	163, // 163: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
-	164, // 164: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
-	165, // 165: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
-	166, // 166: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
-	167, // 167: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
-	168, // 168: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
-	169, // 169: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
-	170, // 170: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
-	171, // 171: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
-	172, // 172: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
-	173, // 173: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
-	174, // 174: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
-	175, // 175: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
-	176, // 176: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
-	177, // 177: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
-	178, // 178: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
-	179, // 179: holdfast.v1.Registry.AcquireOutbox:output_type -> holdfast.v1.AcquireOutboxResponse
-	180, // 180: holdfast.v1.Registry.DeliverOutbox:output_type -> holdfast.v1.DeliverOutboxResponse
-	181, // 181: holdfast.v1.Registry.NeededSteps:output_type -> holdfast.v1.NeededStepsResponse
-	182, // 182: holdfast.v1.Registry.ListOutboxes:output_type -> holdfast.v1.ListOutboxesResponse
-	183, // 183: holdfast.v1.Registry.DropOutbox:output_type -> holdfast.v1.DropOutboxResponse
-	92,  // [92:184] is the sub-list for method output_type
-	0,   // [0:92] is the sub-list for method input_type
+	34,  // 34: holdfast.v1.Registry.AcquireLock:input_type -> holdfast.v1.AcquireLockRequest
+	35,  // 35: holdfast.v1.Registry.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	36,  // 36: holdfast.v1.Registry.AwaitLockChanges:input_type -> holdfast.v1.AwaitLockChangesRequest
+	37,  // 37: holdfast.v1.Registry.ClaimNext:input_type -> holdfast.v1.ClaimNextRequest
+	38,  // 38: holdfast.v1.Registry.ReleaseForRetry:input_type -> holdfast.v1.ReleaseForRetryRequest
+	39,  // 39: holdfast.v1.Registry.Park:input_type -> holdfast.v1.ParkRequest
+	40,  // 40: holdfast.v1.Registry.UpdateProcess:input_type -> holdfast.v1.UpdateProcessRequest
+	41,  // 41: holdfast.v1.Registry.WorkCounts:input_type -> holdfast.v1.WorkCountsRequest
+	42,  // 42: holdfast.v1.Registry.Batch:input_type -> holdfast.v1.BatchRequest
+	43,  // 43: holdfast.v1.Registry.PruneTerminalProcesses:input_type -> holdfast.v1.PruneTerminalProcessesRequest
+	44,  // 44: holdfast.v1.Registry.PruneProcesses:input_type -> holdfast.v1.PruneProcessesRequest
+	45,  // 45: holdfast.v1.Registry.SetRetention:input_type -> holdfast.v1.SetRetentionRequest
+	46,  // 46: holdfast.v1.Registry.RemoveRetention:input_type -> holdfast.v1.RemoveRetentionRequest
+	47,  // 47: holdfast.v1.Registry.ListRetention:input_type -> holdfast.v1.ListRetentionRequest
+	48,  // 48: holdfast.v1.Registry.DeclareSchedule:input_type -> holdfast.v1.DeclareScheduleRequest
+	49,  // 49: holdfast.v1.Registry.SetSchedule:input_type -> holdfast.v1.SetScheduleRequest
+	50,  // 50: holdfast.v1.Registry.RemoveSchedule:input_type -> holdfast.v1.RemoveScheduleRequest
+	51,  // 51: holdfast.v1.Registry.PauseSchedule:input_type -> holdfast.v1.PauseScheduleRequest
+	52,  // 52: holdfast.v1.Registry.ResumeSchedule:input_type -> holdfast.v1.ResumeScheduleRequest
+	53,  // 53: holdfast.v1.Registry.RunSchedule:input_type -> holdfast.v1.RunScheduleRequest
+	54,  // 54: holdfast.v1.Registry.ListSchedules:input_type -> holdfast.v1.ListSchedulesRequest
+	55,  // 55: holdfast.v1.Registry.SetLimit:input_type -> holdfast.v1.SetLimitRequest
+	56,  // 56: holdfast.v1.Registry.RemoveLimit:input_type -> holdfast.v1.RemoveLimitRequest
+	57,  // 57: holdfast.v1.Registry.PauseLimit:input_type -> holdfast.v1.PauseLimitRequest
+	58,  // 58: holdfast.v1.Registry.ResumeLimit:input_type -> holdfast.v1.ResumeLimitRequest
+	59,  // 59: holdfast.v1.Registry.PreviewLimit:input_type -> holdfast.v1.PreviewLimitRequest
+	60,  // 60: holdfast.v1.Registry.ListLimits:input_type -> holdfast.v1.ListLimitsRequest
+	61,  // 61: holdfast.v1.Registry.ListLimitKeys:input_type -> holdfast.v1.ListLimitKeysRequest
+	62,  // 62: holdfast.v1.Registry.AcquirePermits:input_type -> holdfast.v1.AcquirePermitsRequest
+	63,  // 63: holdfast.v1.Registry.AwaitPermits:input_type -> holdfast.v1.AwaitPermitsRequest
+	64,  // 64: holdfast.v1.Registry.RaiseBudget:input_type -> holdfast.v1.RaiseBudgetRequest
+	65,  // 65: holdfast.v1.Registry.ContinueAsNew:input_type -> holdfast.v1.ContinueAsNewRequest
+	66,  // 66: holdfast.v1.Registry.SignalOrRegister:input_type -> holdfast.v1.SignalOrRegisterRequest
+	67,  // 67: holdfast.v1.Registry.ListQuestions:input_type -> holdfast.v1.ListQuestionsRequest
+	68,  // 68: holdfast.v1.Registry.ContinueProcess:input_type -> holdfast.v1.ContinueProcessRequest
+	69,  // 69: holdfast.v1.Registry.PreviewContinue:input_type -> holdfast.v1.PreviewContinueRequest
+	70,  // 70: holdfast.v1.Registry.CancelFailureHandler:input_type -> holdfast.v1.CancelFailureHandlerRequest
+	71,  // 71: holdfast.v1.Registry.EarlierEvents:input_type -> holdfast.v1.EarlierEventsRequest
+	72,  // 72: holdfast.v1.Registry.StartBulk:input_type -> holdfast.v1.StartBulkRequest
+	73,  // 73: holdfast.v1.Registry.PreviewBulk:input_type -> holdfast.v1.PreviewBulkRequest
+	74,  // 74: holdfast.v1.Registry.SetBulkState:input_type -> holdfast.v1.SetBulkStateRequest
+	75,  // 75: holdfast.v1.Registry.RemoveBulk:input_type -> holdfast.v1.RemoveBulkRequest
+	76,  // 76: holdfast.v1.Registry.GetBulk:input_type -> holdfast.v1.GetBulkRequest
+	77,  // 77: holdfast.v1.Registry.ListBulks:input_type -> holdfast.v1.ListBulksRequest
+	78,  // 78: holdfast.v1.Registry.ListBulkRefusals:input_type -> holdfast.v1.ListBulkRefusalsRequest
+	79,  // 79: holdfast.v1.Registry.FinishProcesses:input_type -> holdfast.v1.FinishProcessesRequest
+	80,  // 80: holdfast.v1.Registry.AppendEvents:input_type -> holdfast.v1.AppendEventsRequest
+	81,  // 81: holdfast.v1.Registry.SearchProcesses:input_type -> holdfast.v1.SearchProcessesRequest
+	82,  // 82: holdfast.v1.Registry.Activity:input_type -> holdfast.v1.ActivityRequest
+	83,  // 83: holdfast.v1.Registry.ListWorkers:input_type -> holdfast.v1.ListWorkersRequest
+	84,  // 84: holdfast.v1.Registry.ReportWorker:input_type -> holdfast.v1.ReportWorkerRequest
+	85,  // 85: holdfast.v1.Registry.RegisterArchive:input_type -> holdfast.v1.RegisterArchiveRequest
+	86,  // 86: holdfast.v1.Registry.DropArchive:input_type -> holdfast.v1.DropArchiveRequest
+	87,  // 87: holdfast.v1.Registry.GetArchive:input_type -> holdfast.v1.GetArchiveRequest
+	88,  // 88: holdfast.v1.Registry.ReadBacklog:input_type -> holdfast.v1.ReadBacklogRequest
+	89,  // 89: holdfast.v1.Registry.AdvanceArchive:input_type -> holdfast.v1.AdvanceArchiveRequest
+	90,  // 90: holdfast.v1.Registry.AcquireOutbox:input_type -> holdfast.v1.AcquireOutboxRequest
+	91,  // 91: holdfast.v1.Registry.DeliverOutbox:input_type -> holdfast.v1.DeliverOutboxRequest
+	92,  // 92: holdfast.v1.Registry.NeededSteps:input_type -> holdfast.v1.NeededStepsRequest
+	93,  // 93: holdfast.v1.Registry.ListOutboxes:input_type -> holdfast.v1.ListOutboxesRequest
+	94,  // 94: holdfast.v1.Registry.DropOutbox:input_type -> holdfast.v1.DropOutboxRequest
+	95,  // 95: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	96,  // 96: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
+	97,  // 97: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
+	98,  // 98: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
+	99,  // 99: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
+	100, // 100: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
+	101, // 101: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
+	102, // 102: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
+	103, // 103: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
+	104, // 104: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
+	105, // 105: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
+	106, // 106: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
+	107, // 107: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
+	108, // 108: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
+	109, // 109: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
+	110, // 110: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
+	111, // 111: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
+	112, // 112: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
+	113, // 113: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
+	114, // 114: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
+	115, // 115: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
+	116, // 116: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
+	117, // 117: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
+	118, // 118: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
+	119, // 119: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
+	120, // 120: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
+	121, // 121: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
+	122, // 122: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
+	123, // 123: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
+	124, // 124: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
+	125, // 125: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
+	126, // 126: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
+	127, // 127: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
+	128, // 128: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
+	129, // 129: holdfast.v1.Registry.AcquireLock:output_type -> holdfast.v1.AcquireLockResponse
+	130, // 130: holdfast.v1.Registry.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	131, // 131: holdfast.v1.Registry.AwaitLockChanges:output_type -> holdfast.v1.AwaitLockChangesResponse
+	132, // 132: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
+	133, // 133: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
+	134, // 134: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
+	135, // 135: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
+	136, // 136: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
+	137, // 137: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
+	138, // 138: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
+	139, // 139: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
+	140, // 140: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
+	141, // 141: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
+	142, // 142: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
+	143, // 143: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
+	144, // 144: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
+	145, // 145: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
+	146, // 146: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
+	147, // 147: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
+	148, // 148: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
+	149, // 149: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
+	150, // 150: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
+	151, // 151: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
+	152, // 152: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
+	153, // 153: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
+	154, // 154: holdfast.v1.Registry.PreviewLimit:output_type -> holdfast.v1.PreviewLimitResponse
+	155, // 155: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
+	156, // 156: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
+	157, // 157: holdfast.v1.Registry.AcquirePermits:output_type -> holdfast.v1.AcquirePermitsResponse
+	158, // 158: holdfast.v1.Registry.AwaitPermits:output_type -> holdfast.v1.AwaitPermitsResponse
+	159, // 159: holdfast.v1.Registry.RaiseBudget:output_type -> holdfast.v1.RaiseBudgetResponse
+	160, // 160: holdfast.v1.Registry.ContinueAsNew:output_type -> holdfast.v1.ContinueAsNewResponse
+	161, // 161: holdfast.v1.Registry.SignalOrRegister:output_type -> holdfast.v1.SignalOrRegisterResponse
+	162, // 162: holdfast.v1.Registry.ListQuestions:output_type -> holdfast.v1.ListQuestionsResponse
+	163, // 163: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
+	164, // 164: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
+	165, // 165: holdfast.v1.Registry.CancelFailureHandler:output_type -> holdfast.v1.CancelFailureHandlerResponse
+	166, // 166: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
+	167, // 167: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
+	168, // 168: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
+	169, // 169: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
+	170, // 170: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
+	171, // 171: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
+	172, // 172: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
+	173, // 173: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
+	174, // 174: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
+	175, // 175: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
+	176, // 176: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
+	177, // 177: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
+	178, // 178: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
+	179, // 179: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
+	180, // 180: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
+	181, // 181: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
+	182, // 182: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
+	183, // 183: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
+	184, // 184: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
+	185, // 185: holdfast.v1.Registry.AcquireOutbox:output_type -> holdfast.v1.AcquireOutboxResponse
+	186, // 186: holdfast.v1.Registry.DeliverOutbox:output_type -> holdfast.v1.DeliverOutboxResponse
+	187, // 187: holdfast.v1.Registry.NeededSteps:output_type -> holdfast.v1.NeededStepsResponse
+	188, // 188: holdfast.v1.Registry.ListOutboxes:output_type -> holdfast.v1.ListOutboxesResponse
+	189, // 189: holdfast.v1.Registry.DropOutbox:output_type -> holdfast.v1.DropOutboxResponse
+	95,  // [95:190] is the sub-list for method output_type
+	0,   // [0:95] is the sub-list for method input_type
 	0,   // [0:0] is the sub-list for extension type_name
 	0,   // [0:0] is the sub-list for extension extendee
 	0,   // [0:0] is the sub-list for field type_name
@@ -519,6 +534,7 @@ func file_holdfast_v1_registry_proto_init() {
 	file_holdfast_v1_registry_leases_proto_init()
 	file_holdfast_v1_registry_limits_proto_init()
 	file_holdfast_v1_registry_lives_proto_init()
+	file_holdfast_v1_registry_locks_proto_init()
 	file_holdfast_v1_registry_outbox_proto_init()
 	file_holdfast_v1_registry_permits_proto_init()
 	file_holdfast_v1_registry_processes_proto_init()

@@ -53,6 +53,9 @@ const (
 	Registry_GetProcessLease_FullMethodName           = "/holdfast.v1.Registry/GetProcessLease"
 	Registry_CompleteProcessLease_FullMethodName      = "/holdfast.v1.Registry/CompleteProcessLease"
 	Registry_CheckFence_FullMethodName                = "/holdfast.v1.Registry/CheckFence"
+	Registry_AcquireLock_FullMethodName               = "/holdfast.v1.Registry/AcquireLock"
+	Registry_ListLocks_FullMethodName                 = "/holdfast.v1.Registry/ListLocks"
+	Registry_AwaitLockChanges_FullMethodName          = "/holdfast.v1.Registry/AwaitLockChanges"
 	Registry_ClaimNext_FullMethodName                 = "/holdfast.v1.Registry/ClaimNext"
 	Registry_ReleaseForRetry_FullMethodName           = "/holdfast.v1.Registry/ReleaseForRetry"
 	Registry_Park_FullMethodName                      = "/holdfast.v1.Registry/Park"
@@ -221,6 +224,14 @@ type RegistryClient interface {
 	// CheckFence lets an external resource check whether a fencing token belongs to the current lease
 	// of a process. It is always linearizable. Errors: InvalidArgument, NotFound.
 	CheckFence(ctx context.Context, in *CheckFenceRequest, opts ...grpc.CallOption) (*CheckFenceResponse, error)
+	// AcquireLock claims the lease of a lock when the caller's turn has come, first come first served.
+	// One call waits only briefly, so a waiter repeats it with its place. Errors: InvalidArgument (also
+	// for the ID of a job), NotFound, Terminal, AlreadyExists (another process has the ID of a slot).
+	AcquireLock(ctx context.Context, in *AcquireLockRequest, opts ...grpc.CallOption) (*AcquireLockResponse, error)
+	// ListLocks returns a page of locks with their holders and waiters, by name. It is always linearizable.
+	ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error)
+	// AwaitLockChanges waits until a lock has gained, lost or changed its holder. It is always linearizable.
+	AwaitLockChanges(ctx context.Context, in *AwaitLockChangesRequest, opts ...grpc.CallOption) (*AwaitLockChangesResponse, error)
 	// ClaimNext atomically leases ready processes, by priority and then age, each with its own
 	// fencing token. It can long-poll until some are ready. Errors: InvalidArgument, TooLarge.
 	ClaimNext(ctx context.Context, in *ClaimNextRequest, opts ...grpc.CallOption) (*ClaimNextResponse, error)
@@ -712,6 +723,36 @@ func (c *registryClient) CheckFence(ctx context.Context, in *CheckFenceRequest, 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckFenceResponse)
 	err := c.cc.Invoke(ctx, Registry_CheckFence_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) AcquireLock(ctx context.Context, in *AcquireLockRequest, opts ...grpc.CallOption) (*AcquireLockResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcquireLockResponse)
+	err := c.cc.Invoke(ctx, Registry_AcquireLock_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLocksResponse)
+	err := c.cc.Invoke(ctx, Registry_ListLocks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) AwaitLockChanges(ctx context.Context, in *AwaitLockChangesRequest, opts ...grpc.CallOption) (*AwaitLockChangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitLockChangesResponse)
+	err := c.cc.Invoke(ctx, Registry_AwaitLockChanges_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1406,6 +1447,14 @@ type RegistryServer interface {
 	// CheckFence lets an external resource check whether a fencing token belongs to the current lease
 	// of a process. It is always linearizable. Errors: InvalidArgument, NotFound.
 	CheckFence(context.Context, *CheckFenceRequest) (*CheckFenceResponse, error)
+	// AcquireLock claims the lease of a lock when the caller's turn has come, first come first served.
+	// One call waits only briefly, so a waiter repeats it with its place. Errors: InvalidArgument (also
+	// for the ID of a job), NotFound, Terminal, AlreadyExists (another process has the ID of a slot).
+	AcquireLock(context.Context, *AcquireLockRequest) (*AcquireLockResponse, error)
+	// ListLocks returns a page of locks with their holders and waiters, by name. It is always linearizable.
+	ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error)
+	// AwaitLockChanges waits until a lock has gained, lost or changed its holder. It is always linearizable.
+	AwaitLockChanges(context.Context, *AwaitLockChangesRequest) (*AwaitLockChangesResponse, error)
 	// ClaimNext atomically leases ready processes, by priority and then age, each with its own
 	// fencing token. It can long-poll until some are ready. Errors: InvalidArgument, TooLarge.
 	ClaimNext(context.Context, *ClaimNextRequest) (*ClaimNextResponse, error)
@@ -1664,6 +1713,15 @@ func (UnimplementedRegistryServer) CompleteProcessLease(context.Context, *Comple
 }
 func (UnimplementedRegistryServer) CheckFence(context.Context, *CheckFenceRequest) (*CheckFenceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckFence not implemented")
+}
+func (UnimplementedRegistryServer) AcquireLock(context.Context, *AcquireLockRequest) (*AcquireLockResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcquireLock not implemented")
+}
+func (UnimplementedRegistryServer) ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLocks not implemented")
+}
+func (UnimplementedRegistryServer) AwaitLockChanges(context.Context, *AwaitLockChangesRequest) (*AwaitLockChangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitLockChanges not implemented")
 }
 func (UnimplementedRegistryServer) ClaimNext(context.Context, *ClaimNextRequest) (*ClaimNextResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClaimNext not implemented")
@@ -2468,6 +2526,60 @@ func _Registry_CheckFence_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RegistryServer).CheckFence(ctx, req.(*CheckFenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_AcquireLock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcquireLockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AcquireLock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AcquireLock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AcquireLock(ctx, req.(*AcquireLockRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ListLocks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLocksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListLocks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListLocks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListLocks(ctx, req.(*ListLocksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_AwaitLockChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitLockChangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AwaitLockChanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AwaitLockChanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AwaitLockChanges(ctx, req.(*AwaitLockChangesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3658,6 +3770,18 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckFence",
 			Handler:    _Registry_CheckFence_Handler,
+		},
+		{
+			MethodName: "AcquireLock",
+			Handler:    _Registry_AcquireLock_Handler,
+		},
+		{
+			MethodName: "ListLocks",
+			Handler:    _Registry_ListLocks_Handler,
+		},
+		{
+			MethodName: "AwaitLockChanges",
+			Handler:    _Registry_AwaitLockChanges_Handler,
 		},
 		{
 			MethodName: "ClaimNext",

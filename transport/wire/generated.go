@@ -1837,6 +1837,163 @@ func (d *decoder) limitTarget(m *pb.LimitTarget) registry.LimitTarget {
 	}
 }
 
+func LockChangesToPB(in registry.LockChanges) *pb.LockChanges { return lockChangesToPB(&in) }
+
+func LockChangesFromPB(m *pb.LockChanges) (registry.LockChanges, error) {
+	return decode(m, "lockChanges", (*decoder).lockChanges)
+}
+
+func lockChangesToPB(in *registry.LockChanges) *pb.LockChanges {
+	out := new(pb.LockChanges)
+	fillLockChanges(out, in)
+	return out
+}
+
+func fillLockChanges(out *pb.LockChanges, in *registry.LockChanges) {
+	out.Locks = rows(in.Locks, fillLockStatus)
+	out.Cursor = in.Cursor
+	out.Relist = in.Relist
+}
+
+func (d *decoder) lockChanges(m *pb.LockChanges) registry.LockChanges {
+	if m == nil {
+		return registry.LockChanges{}
+	}
+	return registry.LockChanges{
+		Locks:  list(d, m.Locks, "locks", (*decoder).lockStatus),
+		Cursor: m.Cursor,
+		Relist: m.Relist,
+	}
+}
+
+func LockFilterToPB(in registry.LockFilter) *pb.LockFilter { return lockFilterToPB(&in) }
+
+func LockFilterFromPB(m *pb.LockFilter) (registry.LockFilter, error) {
+	return decode(m, "lockFilter", (*decoder).lockFilter)
+}
+
+func lockFilterToPB(in *registry.LockFilter) *pb.LockFilter {
+	out := new(pb.LockFilter)
+	fillLockFilter(out, in)
+	return out
+}
+
+func fillLockFilter(out *pb.LockFilter, in *registry.LockFilter) {
+	out.Name = in.Name
+	out.Prefix = in.Prefix
+	out.Held = in.Held
+}
+
+func (d *decoder) lockFilter(m *pb.LockFilter) registry.LockFilter {
+	if m == nil {
+		return registry.LockFilter{}
+	}
+	return registry.LockFilter{
+		Name:   m.Name,
+		Prefix: m.Prefix,
+		Held:   m.Held,
+	}
+}
+
+func LockOutcomeToPB(in registry.LockOutcome) *pb.LockOutcome { return lockOutcomeToPB(&in) }
+
+func LockOutcomeFromPB(m *pb.LockOutcome) (registry.LockOutcome, error) {
+	return decode(m, "lockOutcome", (*decoder).lockOutcome)
+}
+
+func lockOutcomeToPB(in *registry.LockOutcome) *pb.LockOutcome {
+	out := new(pb.LockOutcome)
+	fillLockOutcome(out, in)
+	return out
+}
+
+func fillLockOutcome(out *pb.LockOutcome, in *registry.LockOutcome) {
+	out.Acquired = pointer(in.Acquired, processLeaseToPB)
+	out.Holder = pointer(in.Holder, processLeaseToPB)
+	out.Place = in.Place
+	out.RetryAfterMs = in.RetryAfterMs
+}
+
+func (d *decoder) lockOutcome(m *pb.LockOutcome) registry.LockOutcome {
+	if m == nil {
+		return registry.LockOutcome{}
+	}
+	return registry.LockOutcome{
+		Acquired:     optional(d, m.Acquired, "acquired", (*decoder).processLease),
+		Holder:       optional(d, m.Holder, "holder", (*decoder).processLease),
+		Place:        m.Place,
+		RetryAfterMs: m.RetryAfterMs,
+	}
+}
+
+func LockStatusToPB(in registry.LockStatus) *pb.LockStatus { return lockStatusToPB(&in) }
+
+func LockStatusFromPB(m *pb.LockStatus) (registry.LockStatus, error) {
+	return decode(m, "lockStatus", (*decoder).lockStatus)
+}
+
+func lockStatusToPB(in *registry.LockStatus) *pb.LockStatus {
+	out := new(pb.LockStatus)
+	fillLockStatus(out, in)
+	return out
+}
+
+func fillLockStatus(out *pb.LockStatus, in *registry.LockStatus) {
+	out.Name = in.Name
+	out.Kind = in.Kind
+	out.Temporary = in.Temporary
+	out.Holder = in.Holder
+	out.FencingToken = in.FencingToken
+	out.ClaimedAtMs = in.ClaimedAtMs
+	out.ExpiresAtMs = in.ExpiresAtMs
+	out.WaiterCount = in.WaiterCount
+	out.Waiters = rows(in.Waiters, fillLockWaiter)
+}
+
+func (d *decoder) lockStatus(m *pb.LockStatus) registry.LockStatus {
+	if m == nil {
+		return registry.LockStatus{}
+	}
+	return registry.LockStatus{
+		Name:         m.Name,
+		Kind:         m.Kind,
+		Temporary:    m.Temporary,
+		Holder:       m.Holder,
+		FencingToken: m.FencingToken,
+		ClaimedAtMs:  m.ClaimedAtMs,
+		ExpiresAtMs:  m.ExpiresAtMs,
+		WaiterCount:  m.WaiterCount,
+		Waiters:      list(d, m.Waiters, "waiters", (*decoder).lockWaiter),
+	}
+}
+
+func LockWaiterToPB(in registry.LockWaiter) *pb.LockWaiter { return lockWaiterToPB(&in) }
+
+func LockWaiterFromPB(m *pb.LockWaiter) (registry.LockWaiter, error) {
+	return decode(m, "lockWaiter", (*decoder).lockWaiter)
+}
+
+func lockWaiterToPB(in *registry.LockWaiter) *pb.LockWaiter {
+	out := new(pb.LockWaiter)
+	fillLockWaiter(out, in)
+	return out
+}
+
+func fillLockWaiter(out *pb.LockWaiter, in *registry.LockWaiter) {
+	out.OwnerId = in.OwnerID
+	out.SinceMs = in.SinceMs
+}
+
+func (d *decoder) lockWaiter(m *pb.LockWaiter) registry.LockWaiter {
+	if m == nil {
+		return registry.LockWaiter{}
+	}
+	return registry.LockWaiter{
+		OwnerID: m.OwnerId,
+		SinceMs: m.SinceMs,
+	}
+}
+
 func LostEntriesToPB(in registry.LostEntries) *pb.LostEntries { return lostEntriesToPB(&in) }
 
 func LostEntriesFromPB(m *pb.LostEntries) (registry.LostEntries, error) {
@@ -3689,6 +3846,7 @@ func fillProcessView(out *pb.ProcessView, in *registry.ProcessView) {
 	out.Failing = in.Failing
 	out.Blocked = in.Blocked
 	out.Blocking = in.Blocking
+	out.Lock = in.Lock
 }
 
 func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
@@ -3705,6 +3863,7 @@ func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
 		Failing:  m.Failing,
 		Blocked:  m.Blocked,
 		Blocking: m.Blocking,
+		Lock:     m.Lock,
 	}
 }
 
@@ -4738,6 +4897,9 @@ func fillWorkCount(out *pb.WorkCount, in *registry.WorkCount) {
 	out.OldestReadyMs = in.OldestReadyMs
 	out.HeldBack = in.HeldBack
 	out.Questions = in.Questions
+	out.Locks = in.Locks
+	out.HeldLocks = in.HeldLocks
+	out.FailingLocks = in.FailingLocks
 }
 
 func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
@@ -4753,6 +4915,9 @@ func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
 		OldestReadyMs: m.OldestReadyMs,
 		HeldBack:      m.HeldBack,
 		Questions:     m.Questions,
+		Locks:         m.Locks,
+		HeldLocks:     m.HeldLocks,
+		FailingLocks:  m.FailingLocks,
 	}
 }
 
@@ -5669,6 +5834,106 @@ func CheckFenceResponse(answer registry.FenceStatus) *pb.CheckFenceResponse {
 func CheckFenceResult(m *pb.CheckFenceResponse) (answer registry.FenceStatus, err error) {
 	d := new(decoder)
 	answer = argument(d, m.Status, "status", (*decoder).fenceStatus)
+	return answer, d.failure()
+}
+
+func AcquireLockRequest(request registry.LockRequest) *pb.AcquireLockRequest {
+	out := new(pb.AcquireLockRequest)
+	out.Name = request.Name
+	out.Owner = leaseOwnerIdentityToPB(&request.Owner)
+	out.TtlMs = request.TTLMs
+	out.WaitMs = request.WaitMs
+	out.Place = request.Place
+	out.KeepPlace = request.KeepPlace
+	out.Register = request.Register
+	out.Kind = request.Kind
+	out.Temporary = request.Temporary
+	out.Slots = request.Slots
+	out.AllowJob = request.AllowJob
+	return out
+}
+
+func AcquireLockArguments(m *pb.AcquireLockRequest) (request registry.LockRequest, err error) {
+	d := new(decoder)
+	request.Name = m.Name
+	request.Owner = argument(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity)
+	request.TTLMs = m.TtlMs
+	request.WaitMs = m.WaitMs
+	request.Place = m.Place
+	request.KeepPlace = m.KeepPlace
+	request.Register = m.Register
+	request.Kind = m.Kind
+	request.Temporary = m.Temporary
+	request.Slots = m.Slots
+	request.AllowJob = m.AllowJob
+	return request, d.failure()
+}
+
+func AcquireLockResponse(answer registry.LockOutcome) *pb.AcquireLockResponse {
+	out := new(pb.AcquireLockResponse)
+	out.Outcome = lockOutcomeToPB(&answer)
+	return out
+}
+
+func AcquireLockResult(m *pb.AcquireLockResponse) (answer registry.LockOutcome, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Outcome, "outcome", (*decoder).lockOutcome)
+	return answer, d.failure()
+}
+
+func ListLocksRequest(filter registry.LockFilter, page registry.PageRequest) *pb.ListLocksRequest {
+	out := new(pb.ListLocksRequest)
+	out.Filter = lockFilterToPB(&filter)
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func ListLocksArguments(m *pb.ListLocksRequest) (filter registry.LockFilter, page registry.PageRequest, err error) {
+	d := new(decoder)
+	filter = nested(d, m.Filter, "filter", (*decoder).lockFilter)
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return filter, page, d.failure()
+}
+
+func ListLocksResponse(answer registry.Page[registry.LockStatus]) *pb.ListLocksResponse {
+	out := new(pb.ListLocksResponse)
+	out.Locks = rows(answer.Items, fillLockStatus)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func ListLocksResult(m *pb.ListLocksResponse) (answer registry.Page[registry.LockStatus], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Locks, "locks", (*decoder).lockStatus)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
+func AwaitLockChangesRequest(filter registry.LockFilter, cursor string, waitMs uint64) *pb.AwaitLockChangesRequest {
+	out := new(pb.AwaitLockChangesRequest)
+	out.Filter = lockFilterToPB(&filter)
+	out.Cursor = cursor
+	out.WaitMs = waitMs
+	return out
+}
+
+func AwaitLockChangesArguments(m *pb.AwaitLockChangesRequest) (filter registry.LockFilter, cursor string, waitMs uint64, err error) {
+	d := new(decoder)
+	filter = nested(d, m.Filter, "filter", (*decoder).lockFilter)
+	cursor = m.Cursor
+	waitMs = m.WaitMs
+	return filter, cursor, waitMs, d.failure()
+}
+
+func AwaitLockChangesResponse(answer registry.LockChanges) *pb.AwaitLockChangesResponse {
+	out := new(pb.AwaitLockChangesResponse)
+	out.Changes = lockChangesToPB(&answer)
+	return out
+}
+
+func AwaitLockChangesResult(m *pb.AwaitLockChangesResponse) (answer registry.LockChanges, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Changes, "changes", (*decoder).lockChanges)
 	return answer, d.failure()
 }
 
@@ -7168,6 +7433,8 @@ func ListRevocationsResult(m *pb.ListRevocationsResponse) (answer []registry.Rev
 func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 	switch m := request.(type) {
 	case *pb.AckWakeRequest:
+		m.Session = value
+	case *pb.AcquireLockRequest:
 		m.Session = value
 	case *pb.AppendEventRequest:
 		m.Session = value

@@ -123,6 +123,10 @@ var rowsOfCalls = map[string]row{
 	"AppendEvents":         {Roles: apps, Repeatable: true},
 	"Batch":                {Roles: apps | submitters},
 
+	"AcquireLock":      {Roles: apps, Grants: true},
+	"ListLocks":        {Roles: readers},
+	"AwaitLockChanges": {Roles: readers},
+
 	// A follower's ClusterStatus calls ListWorkers on behalf of its caller.
 	"ListWorkers":  {Roles: readers | monitors},
 	"ReportWorker": {Roles: apps, Repeatable: true},

@@ -21,7 +21,7 @@ func newDeskWithLocks(t *testing.T) *desk {
 }
 
 func (d *desk) registerLock(name string) {
-	if err := locks.Register(d.t.Context(), d, name); err != nil {
+	if err := locks.Register(d.t.Context(), d, name, ""); err != nil {
 		d.t.Fatal(err)
 	}
 }

@@ -28,6 +28,7 @@ const allowedRoles = `
 	WakeEventsAfter:oaksvu AckWake:ak GrantHandle:ak RevokeHandle:ak TransferHandleGrants:ak ListHandleGrants:oaksvu ListLiveHandleGrants:oaksvu
 	HasHandleGrant:oaksvu HandleGrantsForProcess:oakvu DeleteSessionProcessState:a ClaimProcessLease:ak ReclaimProcessLease:ak
 	RenewProcessLease:ak GetProcessLease:oakvu CompleteProcessLease:ak CheckFence:oakvu ClaimNext:ak ReleaseForRetry:ak Park:ak UpdateProcess:ak
+	AcquireLock:ak ListLocks:oakvu AwaitLockChanges:oakvu
 	WorkCounts:oakvu Batch:aku FinishProcesses:ak AppendEvents:ak SearchProcesses:oakvu Activity:oakvu ListWorkers:oakvum ReportWorker:ak
 	PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oakvu
 	RegisterArchive:r DropArchive: GetArchive:oar ReadBacklog:r AdvanceArchive:r

@@ -12,6 +12,14 @@ func CallerWith(t *registry.Token) *registry.Caller {
 	return &registry.Caller{Role: t.Role, TokenID: t.ID, Kinds: t.Kinds, KindPrefixes: t.KindPrefixes, Scope: t.Scope, Outbox: t.Outbox}
 }
 
+// ErrTokenLost is the error for a caller whose token has become invalid during its call.
+func ErrTokenLost(caller *registry.Caller) *registry.Error {
+	if IsPerson(caller) {
+		return ErrSignInLost()
+	}
+	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired or was revoked")
+}
+
 // ClaimKinds returns the kinds that a claim asks for: those that it names, or else the caller's.
 func ClaimKinds(caller *registry.Caller, named []string) ([]string, error) {
 	switch {

@@ -76,7 +76,7 @@ func supersede(ctx context.Context, cluster registry.Registry, previous *registr
 	owner := registry.LeaseOwnerIdentity{OwnerID: "soak", IncarnationID: "first"}
 	if previous != nil {
 		owner.IncarnationID = fmt.Sprint("after-", previous.FencingToken)
-	} else if err := locks.Register(ctx, cluster, lockID); err != nil {
+	} else if err := locks.Register(ctx, cluster, lockID, ""); err != nil {
 		return nil, err
 	}
 	const ttlMs = 100

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,16 +17,22 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
-	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 type holdFlags struct {
-	owner      registry.LeaseOwnerIdentity
-	ttlMs      uint64
-	ttl, grace time.Duration
-	register   bool
-	wait       bool
+	owner registry.LeaseOwnerIdentity
+	// ownIncarnation means that the user has chosen the incarnation.
+	ownIncarnation bool
+	ttlMs          uint64
+	ttl, grace     time.Duration
+	register       bool
+	kind           string
+	temporary      bool
+	slots          uint32
+	wait           bool
+	maxWait        time.Duration
 }
 
 func (g *group) leaseHold() *cobra.Command {
@@ -38,12 +45,17 @@ and releases it afterwards. The exit code is the command's own, or 128 plus the 
 of the signal that killed it. It is 3 if another owner holds the lease (the command is
 not run), and 4 if the lease was lost (the command is terminated).
 
-With --wait, if another owner holds the lease, it waits until it gets the lease, also
-across failovers and in no particular order. It exits with 1 if it is interrupted, or
-if the cluster is unreachable at the start. --timeout limits each call, not the wait.
+With --wait, if another owner holds the lease, it waits for its turn, first come first
+served, also across failovers. It exits with 1 if it is interrupted, or if the cluster
+is unreachable at the start. --max-wait limits the wait, and then the exit code is 3.
+--timeout limits each call, not the wait.
 
 The process must be registered. With --register a missing one is created: it serves
-only as the name of the lock, and is never dispatched to a worker.
+only as the name of the lock, and is never dispatched to a worker. With --temporary,
+the cluster deletes such a lock once it has been free for 10 s.
+
+With --slots, up to that many commands run at a time. Each holds the lock ID/slot-N,
+and receives N, from 0, in HOLDFAST_SLOT. Fencing tokens compare only within a slot.
 
 The command receives its lease in HOLDFAST_PROCESS_ID, HOLDFAST_FENCING_TOKEN and
 HOLDFAST_LEASE_TOKEN, and the cluster in HOLDFAST_ADDRS and the TLS and token
@@ -67,15 +79,21 @@ the whole group. Otherwise it stays in the terminal's group, which receives Ctrl
 directly. Processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold locks/nightly --register -- ./backup.sh
   holdfast lease hold locks/leader --register --wait -- ./scheduler
+  holdfast lease hold locks/order-42 --temporary --max-wait 10s -- ./ship.sh 42
+  holdfast lease hold locks/gpus --register --slots 4 --wait -- ./train.sh
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
 		Args: cmdline.OneAndCommand("process id", true),
 	}
-	cmd.Flags().StringVar(&flags.owner.OwnerID, "owner", "", "owner `id` (default the host name)")
+	cmd.Flags().StringVar(&flags.owner.OwnerID, "owner", "", "owner `id`, which observers see (default the host name)")
 	cmd.Flags().StringVar(&flags.owner.IncarnationID, "incarnation", "", "incarnation `id` of the owner; the same incarnation reacquires its own lease (default random)")
 	cmdline.BindTTL(cmd, &flags.ttlMs, "how long the lease lasts without renewal")
 	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "grace period between SIGTERM and SIGKILL when the lease cannot be renewed (default a sixth of --ttl)")
 	cmd.Flags().BoolVar(&flags.register, "register", false, "register the process if it does not exist")
 	cmd.Flags().BoolVar(&flags.wait, "wait", false, "wait while another owner holds the lease, instead of exiting with 3")
+	cmd.Flags().DurationVar(&flags.maxWait, "max-wait", 0, "wait at most this long, for example 1m; implies --wait")
+	cmd.Flags().BoolVar(&flags.temporary, "temporary", false, "create a missing lock that is deleted when it is free; implies --register")
+	cmd.Flags().StringVar(&flags.kind, "kind", "", "create a missing lock with this `kind`, for a token that is limited to kinds; implies --register")
+	cmd.Flags().Uint32Var(&flags.slots, "slots", 0, "hold one of this `number` of slots (a semaphore)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.complete(cmd); err != nil {
 			return err
@@ -92,7 +110,19 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 	} else if f.grace < 0 || f.grace > f.ttl/2 {
 		return cmdline.Usagef("--grace", "--grace %v must be between 0s and half of --ttl %v: use a longer --ttl", f.grace, f.ttl)
 	}
-	if !cmd.Flags().Changed("incarnation") {
+	switch {
+	case cmd.Flags().Changed("slots") && (f.slots < 1 || f.slots > registry.MaxLockSlots):
+		return cmdline.Usagef("--slots", "--slots %d is not between 1 and %d", f.slots, registry.MaxLockSlots)
+	case f.maxWait < 0:
+		return cmdline.Usagef("--max-wait", "--max-wait %v is negative: use 0s to try once", f.maxWait)
+	case cmd.Flags().Changed("max-wait"):
+		f.wait = true
+	case f.wait:
+		f.maxWait = locks.NoLimit
+	}
+	f.register = f.register || f.temporary || f.kind != ""
+	f.ownIncarnation = cmd.Flags().Changed("incarnation")
+	if !f.ownIncarnation {
 		f.owner.IncarnationID = cmdline.RandomID()
 	}
 	if f.owner.OwnerID == "" {
@@ -126,8 +156,12 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		return fmt.Errorf("the command was not run: %w", err)
 	}
 
+	env := g.conn.LeaseEnv(lease.Lease())
+	if _, slot, _ := rules.ParseSlotID(lease.Lease().ProcessID); flags.slots > 0 {
+		env = append(env, "HOLDFAST_SLOT="+strconv.Itoa(slot))
+	}
 	child, err := supervisor.Start(supervisor.Command{
-		Args: command, Env: g.conn.LeaseEnv(lease.Lease()), OwnGroup: !g.term.Interactive(),
+		Args: command, Env: env, OwnGroup: !g.term.Interactive(),
 		Stdin: g.term.Stdin, Stdout: g.term.Stdout, Stderr: g.term.Stderr,
 	})
 	if err != nil {
@@ -139,43 +173,6 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		return cmdline.ExitStatus(cmdline.ExitLost)
 	}
 	return cmdline.ExitStatus(code)
-}
-
-// acquire claims the lease. With --wait, it waits only once it has found a holder, so that a wrong
-// address is still an error.
-func (g *group) acquire(ctx context.Context, s remote.Server, processID string, flags holdFlags, signals chan<- os.Signal) (*client.Lease, error) {
-	// The owner carries no liveness information: if this process dies the command may still be
-	// running, so no other owner may reclaim the lease before it expires.
-	claim := func() (*client.Lease, error) {
-		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
-	}
-	lease, err := claim()
-	// If both calls are rejected, as for an invalid ID, scripts expect the error of the registration.
-	if flags.register && (errors.Is(err, registry.ErrNotFound) || retry.Permanent(err)) {
-		if err := locks.Register(ctx, s, processID); err != nil {
-			return nil, err
-		}
-		lease, err = claim()
-	}
-	busy, isBusy := errors.AsType[*client.BusyError](err)
-	if !isBusy || !flags.wait {
-		return lease, err
-	}
-	// There is no command to forward signals to, so SIGHUP, for example, ends the wait.
-	signal.Stop(signals)
-	defer supervisor.NotifySignals(signals)
-	g.term.Notice("waiting for the lease, which %q holds", busy.Holder.Owner.OwnerID)
-	claimAgain := func() (err error) {
-		lease, err = claim()
-		if errors.As(err, &busy) {
-			return locks.ErrHeld
-		}
-		return err
-	}
-	err = locks.Wait(ctx, s, processID, flags.owner.SameIncarnation, claimAgain, func(err error) {
-		g.term.Notice("still waiting for the lease: %v", err)
-	})
-	return lease, err
 }
 
 // releaseLease reports an error, but does not fail the command.

@@ -206,7 +206,7 @@ the reason with --failure; it is stored with the process.`,
 		var evicted *eviction
 		var answer registry.AnswerInfo
 		if force {
-			lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), args[0])
+			lease, err := s.GetProcessLease(onlyShown(ctx, &answer), args[0])
 			if err != nil {
 				return err
 			}
@@ -253,7 +253,7 @@ the process is claimed again.`,
 		Args:    cmdline.One("process id"),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 			var answer registry.AnswerInfo
-			lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), args[0])
+			lease, err := s.GetProcessLease(onlyShown(ctx, &answer), args[0])
 			if lease == nil && err == nil {
 				// Distinguish a mistyped ID from a process without a lease.
 				_, err = s.GetProcess(registry.WithLargeValues(ctx), args[0])
@@ -270,6 +270,12 @@ the process is claimed again.`,
 			})
 		}),
 	}
+}
+
+// onlyShown returns the context for reading a lease that the command does not wait for. With a view, the
+// leader does not take the read for that of a client that polls, and leaves no gap in the lock's queue.
+func onlyShown(ctx context.Context, answer *registry.AnswerInfo) context.Context {
+	return registry.WithView(registry.WithAnswerInfo(ctx, answer))
 }
 
 // showClaim prints the outcome of a claim and selects the exit code for a lease that another owner
@@ -340,9 +346,9 @@ func (g *group) leaseList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			var answer registry.AnswerInfo
-			ctx = registry.WithAnswerInfo(ctx, &answer)
+			ctx = onlyShown(ctx, &answer)
 			leases := []registry.ProcessLease{}
-			for record, err := range registry.Each(registry.WithView(ctx), s.ListNonTerminal) {
+			for record, err := range registry.Each(ctx, s.ListNonTerminal) {
 				if err != nil {
 					return err
 				}

@@ -26,6 +26,7 @@ type Server interface {
 	registry.Admin
 	registry.Fences
 	registry.Queue
+	registry.Locks
 	registry.Tokens
 	registry.People
 	registry.Losses
