@@ -85,7 +85,7 @@ func TestLeaseHold(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
 		d.claim("p", "other")
-		server := &releasedOnRead{desk: d}
+		server := &releasedForWaiter{desk: d}
 		d.server = server
 		got := hold(d, "--wait --owner me --incarnation i", "echo $HOLDFAST_FENCING_TOKEN")
 		if got.code != cmdline.ExitOK || got.stdout != "2\n" || !strings.Contains(got.stderr, `"other" holds`) {
@@ -93,6 +93,44 @@ func TestLeaseHold(t *testing.T) {
 		}
 		if server.claimant != (registry.LeaseOwnerIdentity{OwnerID: "me", IncarnationID: "i"}) {
 			t.Errorf("claimed as %+v", server.claimant)
+		}
+	})
+	t.Run("limits the wait on request", func(t *testing.T) {
+		d := newDesk(t)
+		d.register("p")
+		d.claim("p", "other")
+		for _, flags := range []string{"--max-wait 0s", "--max-wait 20ms", "--temporary"} {
+			if got := hold(d, flags, "echo ran"); got.code != cmdline.ExitBusy || got.stdout != "" || !strings.Contains(got.stderr, `"other"`) {
+				t.Errorf("%s: %+v", flags, got)
+			}
+		}
+	})
+	t.Run("creates a temporary lock, a lock of a kind, or a slot", func(t *testing.T) {
+		d := newDesk(t)
+		hold(d, "--temporary --kind billing", "exit 0")
+		hold(d, "--register --slots 2", "exit 0")
+		d.claim("p/slot-0", "other")
+		if got := hold(d, "--register --slots 2", "echo $HOLDFAST_SLOT $HOLDFAST_PROCESS_ID"); got.stdout != "1 p/slot-1\n" {
+			t.Errorf("%+v", got)
+		}
+		page, err := d.ListLocks(t.Context(), registry.LockFilter{}, registry.PageRequest{})
+		if err != nil || len(page.Items) != 3 || !page.Items[0].Temporary || page.Items[0].Kind != "billing" || page.Items[1].Temporary {
+			t.Errorf("the locks are %+v, %v", page.Items, err)
+		}
+		for _, flags := range []string{"--slots 0", "--slots 257", "--max-wait -1s"} {
+			if got := hold(d, flags, "echo ran"); got.code != cmdline.ExitUsage {
+				t.Errorf("%s: %+v", flags, got)
+			}
+		}
+	})
+	t.Run("polls an older node, or says which version it needs", func(t *testing.T) {
+		d := newDesk(t)
+		d.server = withoutQueue{d}
+		if got := hold(d, "--register --wait", "echo ran"); got.stdout != "ran\n" {
+			t.Errorf("%+v", got)
+		}
+		if got := hold(d, "--temporary", "echo ran"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "0.7") {
+			t.Errorf("%+v", got)
 		}
 	})
 	t.Run("reports a loss that it notices only after the command has exited", func(t *testing.T) {
@@ -164,23 +202,26 @@ func TestLeaseHold(t *testing.T) {
 	})
 }
 
-// releasedOnRead is a desk that releases a lease once a waiter has seen it.
-type releasedOnRead struct {
+// releasedForWaiter is a desk that releases a lease once a waiter has seen it.
+type releasedForWaiter struct {
 	*desk
 	claimant registry.LeaseOwnerIdentity
 }
 
-func (r *releasedOnRead) GetProcessLease(ctx context.Context, id string) (*registry.ProcessLease, error) {
-	lease, err := r.desk.GetProcessLease(ctx, id)
-	if lease != nil {
-		err = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: lease.LeaseToken})
+func (r *releasedForWaiter) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
+	r.claimant = request.Owner
+	outcome, err := r.desk.AcquireLock(ctx, request)
+	if lease := outcome.Holder; lease != nil {
+		err = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: lease.ProcessID, LeaseToken: lease.LeaseToken})
 	}
-	return lease, err
+	return outcome, err
 }
 
-func (r *releasedOnRead) ClaimProcessLease(ctx context.Context, id string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
-	r.claimant = owner
-	return r.desk.ClaimProcessLease(ctx, id, owner, ttlMs)
+// withoutQueue is a desk that responds as a node of 0.6.0 does.
+type withoutQueue struct{ *desk }
+
+func (withoutQueue) AcquireLock(context.Context, registry.LockRequest) (registry.LockOutcome, error) {
+	return registry.LockOutcome{}, &registry.Error{Code: registry.CodeUnsupported}
 }
 
 // jumpingLeaseClock is a desk whose leases age by an hour when a file appears.

@@ -20,10 +20,13 @@ import (
 // dies the command may still be running, so no other owner may reclaim the lease before it expires.
 
 func (g *group) acquire(ctx context.Context, s remote.Server, processID string, flags holdFlags, signals chan<- os.Signal) (*client.Lease, error) {
-	if flags.wait || flags.temporary || flags.slots > 0 {
+	if flags.temporary || flags.slots > 0 {
 		return g.await(ctx, s, processID, flags, signals)
 	}
 	claim := func() (*client.Lease, error) {
+		if flags.wait {
+			return g.await(ctx, s, processID, flags, signals)
+		}
 		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
 	}
 	lease, err := claim()
