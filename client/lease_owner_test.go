@@ -4,6 +4,7 @@ import (
 	"context"
 	"os/exec"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/client/liveness"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -103,6 +104,22 @@ func TestClaimOrReclaim(t *testing.T) {
 		mustSucceed(t, err)
 		lease.Close()
 	})
+	for id, opts := range map[string][]LeaseOption{"nightly": nil, "nightly/slot-0": {WithSlots(1)}} {
+		inQueue(t, "a waiter in the queue reclaims "+id+" soon after a dead holder has got it", func(t *testing.T, r *memory.Registry) {
+			holder := mustLock(t, r, opts...)
+			request := registry.LockRequest{Name: "nightly", Owner: held(gone).Owner, TTLMs: 30_000, WaitMs: 2000, Slots: uint32(len(opts))}
+			go r.AcquireLock(t.Context(), request)
+			time.Sleep(time.Millisecond)
+			waiter := joinQueue(t.Context(), t, r, append(opts, WithReclaim())...)
+			time.Sleep(time.Second)
+			began := time.Now()
+			mustSucceed(t, holder.Release(t.Context()))
+			if lease := (<-waiter).Lease(); lease.ProcessID != id || lease.FencingToken != 3 {
+				t.Errorf("got %+v", lease)
+			}
+			took(t, began, 0, 250*time.Millisecond)
+		})
+	}
 	t.Run("a registry agrees, and gives the next fencing token", func(t *testing.T) {
 		r := memory.New()
 		input := registry.ProcessInput{Kind: registry.InputExternal}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -181,4 +182,36 @@ func TestLock_ExpiresWhileWaitersCall(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// An entry begins with turns only up to a part of its size, and a large write must still get an entry.
+func TestLock_ManyNewNamesBesideLargeWrites(t *testing.T) {
+	t.Parallel()
+	_, c := clusterOf(t)
+	ctx, stop := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer stop()
+	locked := make(chan struct{}, 1)
+	for worker := range 300 {
+		group.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				lease, err := client.Lock(ctx, c, fmt.Sprint("orders/", worker, "-", i), time.Hour, client.WithTemporary())
+				if err != nil {
+					return
+				}
+				_ = lease.Release(ctx)
+				select {
+				case locked <- struct{}{}:
+				default:
+				}
+			}
+		})
+	}
+	large := registry.ProcessEventAppendRequest{EventType: "note", Payload: registry.JSON(`"` + strings.Repeat("x", 600<<10) + `"`)}
+	for range 3 {
+		<-locked
+		_, err := c.AppendEvent(t.Context(), "p", large, nil)
+		check(t, err)
+	}
 }
