@@ -36,7 +36,7 @@ func (c *Park) apply(s *state, _ Command) Result {
 	p.keepLosses()
 	// An attempt that suspends the process has not failed, however long it took.
 	s.endLease(&p, nil)
-	p.lease = nil
+	s.clearLease(&p)
 	s.changed(&p, registry.ChangeLease, 0)
 	s.put(old, &p)
 	return Result{}

@@ -172,7 +172,7 @@ func TestLock_ExpiresWhileWaitersCall(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 1, nil))
-	_, err := c.AcquireLock(t.Context(), registry.LockRequest{Name: "nightly", Owner: client.LocalOwner("gone"), TTLMs: 2500, Register: true})
+	_, err := c.AcquireLock(t.Context(), registry.LockRequest{Name: "nightly", Owner: client.LocalOwner("gone"), TTLMs: 6000, Register: true})
 	check(t, err)
 	request := registry.LockRequest{Name: "nightly", Owner: client.LocalOwner("next"), TTLMs: 30_000, WaitMs: 5, KeepPlace: true}
 	nodetest.Eventually(t, "the lease expires", func() error {

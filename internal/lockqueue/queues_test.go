@@ -139,6 +139,18 @@ func TestQueues(t *testing.T) {
 			t.Errorf("the retry got %+v", lease)
 		}
 	})
+	withLog(t, "the holder's calls pass the queue, one at a time", func(t *testing.T, l *testLog) {
+		l.call(t.Context(), "holder", nil)
+		l.call(t.Context(), "waiter", nil)
+		l.serve()
+		l.call(t.Context(), "holder", nil)
+		l.call(t.Context(), "holder", nil)
+		for range 2 {
+			turns := l.Turns(math.MaxInt)
+			l.wantTurns(turns, "holder")
+			l.commit(nil, turns)
+		}
+	})
 	withLog(t, "turns that do not fit go into the next entries", func(t *testing.T, l *testLog) {
 		var outcomes []<-chan Outcome
 		for i := range 10 {
