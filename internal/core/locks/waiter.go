@@ -146,8 +146,10 @@ func (w *Waiter) try(ctx context.Context) error {
 	switch {
 	case !errors.Is(err, registry.ErrUnsupported):
 		return err
+	case w.Request.Temporary:
+		return fmt.Errorf("a temporary lock needs storage format 7, and so Holdfast 0.7 on every node and no --hold-format: %w", err)
 	case needsQueue:
-		return fmt.Errorf("temporary locks and slots need Holdfast 0.7 on every node: %w", err)
+		return fmt.Errorf("slots need Holdfast 0.7 on every node: %w", err)
 	}
 	w.pollUntil = time.Now().Add(queueRetry)
 	return w.poll(ctx)
