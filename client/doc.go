@@ -1,6 +1,7 @@
 // Package client is the Go client for a Holdfast cluster. It provides the registry's calls with
-// leader discovery, failover and retries, leases with fencing tokens, and watches. To submit and
-// run jobs, use package [github.com/holdfast-registry/holdfast/work], which is built on it.
+// leader discovery, failover and retries, leases with fencing tokens, distributed locks, and
+// watches. To submit and run jobs, use package [github.com/holdfast-registry/holdfast/work], which
+// is built on it.
 //
 // Create a [Client] with [Dial], share it between goroutines, and close it when done:
 //
@@ -118,6 +119,15 @@
 // has died. [ClaimOrReclaim] uses it to take over from a crashed owner immediately; claimants on
 // other hosts must wait for the lease to expire.
 //
+// # Locks, semaphores and leader election
+//
+// [Lock] waits for the lease of a named lock, first come first served, and creates the lock on first
+// use. [WithMaxWait] limits the wait, [WithTemporary] suits a lock for each order or customer, and
+// [WithSlots] makes the lock a semaphore.
+//
+// [ObserveLocks] follows the holders of one lock or of all with a prefix. With [WithOwnerName], that
+// yields the address of an elected leader, or those of a group's members.
+//
 // # Watches
 //
 // [Client.AwaitTerminal] waits for a process to finish, and [Client.AwaitEvent] for one event.
@@ -159,6 +169,6 @@
 //
 // If a call got no response because its context was done, the error also matches [context.Canceled]
 // or [context.DeadlineExceeded]. If a [Lease] rejects a call locally, the error also matches
-// [ErrLeaseLost] or [ErrLeaseClosed]. Watches and [Lock] return the context's error if it is done
-// first.
+// [ErrLeaseLost] or [ErrLeaseClosed]. Watches, [Lock] and [ObserveLocks] return the context's
+// error if it is done first.
 package client

@@ -10,6 +10,9 @@
 // next entry. A new leader first commits a takeover command, and serves requests only after
 // applying it.
 //
+// The waiters for a lock queue in the leader's memory. While the leader gathers an entry, it adds
+// the claim of each waiter whose turn has come, so a release and the next grant commit together.
+//
 // # Reads
 //
 // [Node.Read] is linearizable by default, using the ReadIndex protocol: a quorum of voters confirms
@@ -41,7 +44,7 @@
 // for reads. Raft delivers committed entries to the state machine in raft_fsm.go.
 //
 //   - The node and its settings: node.go, config.go, env.go
-//   - Writes: propose.go, proposer.go
+//   - Writes: propose.go, proposer.go, lock_queue.go
 //   - Reads and watches: linearizable_read.go, watch.go
 //   - Adapters for hashicorp/raft: raft_*.go, local_raft.go
 //   - Elections and leadership: election.go, leader_state.go, leader_takeover.go,

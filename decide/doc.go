@@ -12,6 +12,9 @@
 // and none needs a read barrier. Only InvalidArgument and TooLarge errors that depend on the
 // request alone are returned immediately.
 //
+// [Registry.AcquireLock] does not propose its claim. It passes the claim to the log's queue for that
+// lock, and the log proposes it when the waiter's turn has come.
+//
 // [Registry] runs on top of a [Log]. Package cluster provides a replicated one, and package
 // registry/memory an in-memory one.
 package decide

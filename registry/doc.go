@@ -27,6 +27,7 @@
 //   - [Outboxes]: exactly-once delivery from a transactional outbox
 //   - [Batches]: atomic writes, in which each [Operation] stands for a method of [Batchable]
 //   - [Sessions]: deduplication of retried writes
+//   - [Locks]: waiting for distributed locks in order, and observing their holders
 //   - [Fences]: fencing token checks for external resources
 //   - [Pruning] and [Archiving]: retention rules, and archiving of finished processes
 //   - [Search], [Activities] and [Workers]: queries, statistics and the list of connected workers
