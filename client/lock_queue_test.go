@@ -154,6 +154,21 @@ func TestLock_Queue(t *testing.T) {
 	})
 }
 
+func TestLock_LeavesTheClockAloneAfterAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reads atomic.Uint64
+		r := memory.New(memory.WithClock(func() uint64 { return reads.Add(1) }))
+		holder := mustLock(t, r)
+		<-joinQueue(t.Context(), t, r, WithMaxWait(120*time.Millisecond))
+		mustSucceed(t, holder.Release(t.Context()))
+		before := reads.Load()
+		time.Sleep(time.Second)
+		if late := reads.Load() - before; late > 0 {
+			t.Errorf("the clock was read %d times after the last call", late)
+		}
+	})
+}
+
 func TestLock_LeavesGapsForClientsThatPoll(t *testing.T) {
 	for _, callers := range []int{2, 8} {
 		inQueue(t, fmt.Sprint("for a wrapper behind ", callers), func(t *testing.T, r *memory.Registry) {
@@ -161,6 +176,9 @@ func TestLock_LeavesGapsForClientsThatPoll(t *testing.T) {
 			began := time.Now()
 			mustSucceed(t, mustLock(t, struct{ *memory.Registry }{r}).Release(t.Context()))
 			took(t, began, time.Second, 6*time.Second)
+			began = time.Now()
+			mustSucceed(t, mustLock(t, struct{ *memory.Registry }{r}).Release(t.Context()))
+			took(t, began, time.Second, 2*time.Second)
 		})
 	}
 	tries := map[string]func(context.Context, registry.Registry) (*Lease, error){
@@ -184,6 +202,27 @@ func TestLock_LeavesGapsForClientsThatPoll(t *testing.T) {
 			t.Error("it never got the lock")
 		})
 	}
+	inQueue(t, "but fails no waiter for a gap", func(t *testing.T, r *memory.Registry) {
+		takeTurns(t, r, 1)
+		for range 500 {
+			_, err := r.GetProcessLease(t.Context(), "nightly")
+			mustSucceed(t, err)
+			lease := mustLock(t, r, WithMaxWait(100*time.Millisecond))
+			time.Sleep(10 * time.Millisecond)
+			mustSucceed(t, lease.Release(t.Context()))
+			synctest.Wait()
+		}
+	})
+	inQueue(t, "but not without contention", func(t *testing.T, r *memory.Registry) {
+		began := time.Now()
+		for range 100 {
+			lease := mustLock(t, r)
+			joinQueue(t.Context(), t, r, WithMaxWait(0))
+			time.Sleep(100 * time.Millisecond)
+			mustSucceed(t, lease.Release(t.Context()))
+		}
+		took(t, began, 10*time.Second, 10*time.Second)
+	})
 	inQueue(t, "but not for those that only look", func(t *testing.T, r *memory.Registry) {
 		takeTurns(t, r, 8)
 		for range 200 {

@@ -90,7 +90,7 @@ func (c *clients) closeIdle(caller string) bool {
 	since := int64(time.Since(started) - minIdle)
 	c.mu.Lock()
 	for conn := range c.conns {
-		if at := conn.idleSince.Load(); at < since && (caller == "" || conn.caller == caller) {
+		if at := conn.evictionRank(); at < since && (caller == "" || conn.caller == caller) {
 			idle, since = conn, at
 		}
 	}
@@ -164,10 +164,7 @@ type clientConn struct {
 	// tokenReads counts the in-flight calls with a stream token, which is known to be valid only once
 	// its long poll returns.
 	tokenReads atomic.Int64
-	// lockWaits counts the calls that wait for locks. The mutex of [lockWaits] guards it.
-	lockWaits int
-	// delayed is set if the last call was denied a wait, so that its client will pause.
-	delayed atomic.Bool
+	locks      connLocks
 	// http1 is set for HTTP/1 connections, as opposed to gRPC.
 	http1 bool
 	// shown is the client's certificate, nil without one.
@@ -413,11 +410,7 @@ func (c *clientConn) end(stream uint32) {
 	delete(c.open, stream)
 	c.owner.calls.give(c.caller, 1)
 	if len(c.open) == 0 {
-		since := time.Since(started)
-		if c.delayed.Swap(false) { // a holder may need the connection's place before the waiter returns
-			since -= minIdle
-		}
-		c.idleSince.Store(int64(since))
+		c.idleSince.Store(int64(time.Since(started)))
 	}
 }
 

@@ -3,8 +3,11 @@ package transport
 import (
 	"context"
 	"log/slog"
+	"math"
 	"net"
+	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/peer"
 
@@ -30,12 +33,13 @@ func TestLimitLockWaits(t *testing.T) {
 		}
 		return conn
 	}
+	var response any
 	// call runs during while the call is in flight.
 	call := func(conn *clientConn, request any, during func()) error {
 		ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: conn.RemoteAddr()})
 		_, err := limitLockWaits(ctx, request, nil, func(context.Context, any) (any, error) {
 			during()
-			return nil, nil
+			return response, nil
 		})
 		return err
 	}
@@ -63,15 +67,28 @@ func TestLimitLockWaits(t *testing.T) {
 		}
 	}
 
-	observe := &pb.AwaitLockChangesRequest{WaitMs: 1}
-	var beyond error
-	_ = call(a1, observe, func() { _ = call(a2, observe, func() { beyond = call(a3, observe, func() {}) }) })
-	if registry.CodeOf(beyond) != registry.CodeOverloaded {
-		t.Errorf("an observer beyond the limit got %v", beyond)
+	observeBeyondTheLimit := func() (err error) {
+		observe := func() any { return &pb.AwaitLockChangesRequest{WaitMs: 1} }
+		_ = call(a1, observe(), func() { _ = call(a2, observe(), func() { err = call(a3, observe(), func() {}) }) })
+		return err
 	}
-	a3.begin(1)
-	a3.end(1)
-	if !all.closeIdle("10.0.0.1") || !a3.closed {
-		t.Error("the connection of a delayed waiter cannot make room for another")
+	if err := observeBeyondTheLimit(); registry.CodeOf(err) != registry.CodeOverloaded {
+		t.Errorf("without a change, an observer got %v", err)
+	}
+	response = &pb.AwaitLockChangesResponse{Changes: &pb.LockChanges{Relist: true}}
+	if err := observeBeyondTheLimit(); err != nil {
+		t.Errorf("with a change, an observer got %v", err)
+	}
+
+	// a1 has been idle the longest, but holds a lease. a3 belongs to a delayed waiter.
+	_ = call(a1, &pb.RenewProcessLeaseRequest{TtlMs: 60_000}, func() {})
+	a1.idleSince.Store(int64(-2 * time.Hour))
+	a2.idleSince.Store(int64(-time.Hour))
+	all.lockWaits.crowdedUntil.Store(math.MaxInt64)
+	for _, want := range [][]bool{{false, false, true}, {false, true, true}, {false, true, true}} {
+		all.closeIdle("10.0.0.1")
+		if got := []bool{a1.closed, a2.closed, a3.closed}; !slices.Equal(got, want) {
+			t.Errorf("closed are %v, want %v", got, want)
+		}
 	}
 }

@@ -112,14 +112,17 @@ func TestLock_DropsAWaiterThatHasLeft(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartWithFixedLeader(t, 3, nil)
 	c := dial(t, nodes)
+	withoutSessions, err := client.Dial(nodes.Addrs(), client.WithoutSessions())
+	check(t, err)
+	defer withoutSessions.Close()
 	holder, err := client.Lock(t.Context(), c, "nightly", time.Hour)
 	check(t, err)
 	// Each cancellation races with the handover, whose grant the waiter must then release.
-	for range 30 {
+	for i := range 60 {
 		ctx, cancel := context.WithCancel(t.Context())
 		left := make(chan error)
 		go func() {
-			lease, err := client.Lock(ctx, c, "nightly", time.Hour)
+			lease, err := client.Lock(ctx, []*client.Client{c, withoutSessions}[i%2], "nightly", time.Hour)
 			if err == nil {
 				err = lease.Release(t.Context())
 			}
@@ -131,7 +134,7 @@ func TestLock_DropsAWaiterThatHasLeft(t *testing.T) {
 		if err := <-left; err != nil && !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
-		holder, err = client.Lock(t.Context(), c, "nightly", time.Hour, client.WithMaxWait(nodetest.Patience))
+		holder, err = client.Lock(t.Context(), c, "nightly", time.Hour, client.WithMaxWait(nodetest.Patience/4))
 		check(t, err)
 	}
 }

@@ -7,17 +7,23 @@ import "time"
 const (
 	gapGrants   = 8
 	gapInterval = 5 * time.Second
+	// These take their place after a gap that a client has used, since the reads then come from waiters.
+	usedGapGrants   = 2
+	usedGapInterval = time.Second
 	// gapLength covers the longest pause between two reads of a released client.
 	gapLength = 300 * time.Millisecond
-	// maxPollInterval is the longest pause between two claims by which a gap is extended.
-	maxPollInterval = 2 * time.Second
+	// maxPollInterval is the longest pause between two claims by which a gap is extended. It covers a
+	// claim every second.
+	maxPollInterval = 1200 * time.Millisecond
 )
 
 // gap decides when one queue leaves its lock free.
 type gap struct {
-	// end is when the last gap ended or will end, and grants counts the turns since.
+	// end is when the last gap ended or will end, and grants counts the turns since for which a waiter had to wait.
 	end    time.Time
 	grants int
+	// used means that a client has taken the lock in the last gap.
+	used bool
 	// polled is when a client last polled, and length is the gap that this client needs.
 	polled time.Time
 	length time.Duration
@@ -47,18 +53,22 @@ func (g *gap) remembersPoller() bool { return time.Since(g.polled) < maxPollInte
 
 // left begins a gap if one is due, and returns how long the lock must stay free.
 func (g *gap) left() time.Duration {
-	if g.grants >= gapGrants && time.Since(g.end) >= gapInterval && time.Since(g.polled) <= g.length {
-		g.grants, g.end = 0, time.Now().Add(g.length)
+	grants, interval := gapGrants, gapInterval
+	if g.used {
+		grants, interval = usedGapGrants, usedGapInterval
+	}
+	if g.grants >= grants && time.Since(g.end) >= interval && time.Since(g.polled) <= g.length {
+		g.grants, g.used, g.end = 0, false, time.Now().Add(g.length)
 	}
 	return time.Until(g.end)
 }
 
 func (g *gap) isOpen() bool { return time.Now().Before(g.end) }
 
-// close ends the gap once a client has taken the lock.
-func (g *gap) close() {
+// close ends the gap once the lock is taken. used says that a client that polls has taken it.
+func (g *gap) close(used bool) {
 	if g.isOpen() {
-		g.end = time.Now()
+		g.used, g.end = used, time.Now()
 	}
 }
 

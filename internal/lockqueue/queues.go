@@ -106,6 +106,8 @@ type waiter struct {
 	place uint64
 	// calls has more than one if an attempt was retried, or if two applications share an identity.
 	calls []*Call
+	// waited is set unless the waiter gets the lock as soon as it arrives.
+	waited bool
 	// turn is set while a claim is in flight. A second one could get the waiter another slot.
 	turn *Turn
 	// lapse drops the waiter unless it calls again.
@@ -122,6 +124,8 @@ type Call struct {
 
 	waiter *waiter
 	done   chan Outcome
+	// canceled returns the error of the call's context, which may be done before Wait has noticed.
+	canceled func() error
 	// A call that is late returns as soon as it has been examined.
 	examined, late, finished bool
 	// noPlace is the error of a call that could not be given a place, unless it gets the lock at once.
@@ -139,6 +143,7 @@ type Outcome struct {
 
 // Wait returns when the call has had its turn, or has waited for its WaitMs.
 func (l *Queues) Wait(ctx context.Context, call *Call) Outcome {
+	call.canceled = ctx.Err
 	l.join(call)
 	if call.WaitMs > 0 {
 		timeout := time.AfterFunc(time.Duration(call.WaitMs)*time.Millisecond, func() { l.timeOut(call) })
@@ -308,9 +313,22 @@ func (l *Queues) timeOut(call *Call) {
 	l.mu.Lock()
 	defer l.unlock()
 	call.late = true
-	if call.examined && !call.finished && !call.inFlight() {
+	switch {
+	case !call.examined || call.finished || call.inFlight():
+	case call.mayUseGap():
+		l.examineAgain(call)
+	default:
 		l.finish(call, Outcome{})
 	}
+}
+
+func (l *Queues) examineAgain(call *Call) {
+	q := call.waiter.queue
+	if call.examined {
+		call.examined = false
+		q.arrivals = append(q.arrivals, call)
+	}
+	l.touch(q)
 }
 
 func (call *Call) inFlight() bool { return call.waiter.turn != nil && call.waiter.turn.call == call }

@@ -80,8 +80,7 @@ func (t *Turn) finish(outcome Outcome) {
 	outcome.RetryAfterMs = rejectedDelayMs
 	l.finish(call, outcome)
 	for _, other := range w.calls { // their caller may be the holder now
-		other.examined = false
-		w.queue.arrivals = append(w.queue.arrivals, other)
+		l.examineAgain(other)
 	}
 	l.touchProcess(t.id)
 }
@@ -173,7 +172,7 @@ func (p *plan) serve(q *queue, released string) {
 		finished = finished || locks[i].State.Terminal()
 	}
 	if len(free) == 0 {
-		q.gap.close()
+		q.gap.close(true)
 	}
 	arrivals := q.arrivals
 	q.arrivals = nil
@@ -183,12 +182,15 @@ func (p *plan) serve(q *queue, released string) {
 	arrivals = p.examine(q, arrivals, locks)
 	free = p.grantInOrder(q, locks, free)
 	for _, call := range arrivals {
+		call.waiter.waited = true
 		switch {
 		case !call.late || call.finished || call.inFlight():
 		case p.room <= 0: // its turn may have come
+			call.examined = false
 			q.arrivals = append(q.arrivals, call)
-		case call.triesOnce() && call.waiter.turn == nil && q.gap.isOpen() && len(free) > 0:
+		case call.mayUseGap() && len(free) > 0:
 			p.grant(call, locks, free[0])
+			q.gap.close(call.triesOnce())
 			free = free[1:]
 		default:
 			if call.triesOnce() {
@@ -211,6 +213,13 @@ func (q *queue) calls() (calls []*Call) {
 
 func (call *Call) triesOnce() bool { return call.WaitMs == 0 && !call.KeepPlace && call.Place == 0 }
 
+// mayUseGap reports whether a call that is about to give up gets the lock during a gap. A call that has
+// waited does so only if it would overtake no other waiter.
+func (call *Call) mayUseGap() bool {
+	w := call.waiter
+	return w.queue.gap.isOpen() && w.turn == nil && (call.triesOnce() || !call.KeepPlace && w.queue.waiters[0] == w)
+}
+
 // examine lets those of the new calls pass that need not wait, and returns the others. What it cannot
 // decide yet is left for the next entry.
 func (p *plan) examine(q *queue, arrivals []*Call, locks []fsm.LeaseState) (waiting []*Call) {
@@ -218,6 +227,7 @@ func (p *plan) examine(q *queue, arrivals []*Call, locks []fsm.LeaseState) (wait
 		switch {
 		case call.finished:
 		case call.waiter.turn != nil || p.room <= 0:
+			call.examined = false
 			q.arrivals = append(q.arrivals, call)
 		case !p.bypass(call, locks):
 			call.examined = true
@@ -272,7 +282,7 @@ func (p *plan) grantInOrder(q *queue, locks []fsm.LeaseState, free []int) (rest 
 		}
 		if len(w.calls) > 0 && w.turn == nil {
 			// The lock may have been replaced since the call was examined.
-			if newest := w.calls[len(w.calls)-1]; !p.bypass(newest, locks) {
+			if newest := w.calls[len(w.calls)-1]; newest.canceled() == nil && !p.bypass(newest, locks) {
 				p.grant(newest, locks, free[0])
 			}
 		}
@@ -283,7 +293,9 @@ func (p *plan) grantInOrder(q *queue, locks []fsm.LeaseState, free []int) (rest 
 
 func (p *plan) grant(call *Call, locks []fsm.LeaseState, slot int) {
 	q := call.waiter.queue
-	q.gap.grants++
+	if call.waiter.waited {
+		q.gap.grants++
+	}
 	p.claimed[q.ids[slot]] = true
 	p.add(&Turn{call: call, id: q.ids[slot], takes: true, creates: locks[slot].State == 0})
 }

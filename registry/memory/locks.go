@@ -38,17 +38,23 @@ func (l *log) wakeLocks() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.giveTurns()
-	if l.ticking || l.locks.Waiters() == 0 && !l.locks.Observed() {
-		return
+	if !l.ticking && l.hasLockCalls() {
+		l.ticking = true
+		time.AfterFunc(lockTick, l.tickLocks)
 	}
-	l.ticking = true
-	time.AfterFunc(lockTick, func() {
-		l.mu.Lock()
-		l.ticking = false
-		l.mu.Unlock()
-		_ = l.Read(context.Background(), func(fsm.View) {}) // the callers get any error themselves
-		l.wakeLocks()
-	})
+}
+
+func (l *log) hasLockCalls() bool { return l.locks.Waiters() > 0 || l.locks.Observed() }
+
+// tickLocks reads the clock only while a call waits, because a test may change it freely at other times.
+func (l *log) tickLocks() {
+	l.mu.Lock()
+	l.ticking = false
+	if l.hasLockCalls() {
+		_ = l.passTime() // the callers get any error themselves
+	}
+	l.mu.Unlock()
+	l.wakeLocks()
 }
 
 // giveTurns needs the mutex.

@@ -283,22 +283,28 @@ func (l *log) Read(ctx context.Context, read func(fsm.View)) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if err := l.passTime(); err != nil {
+		return err
+	}
+	l.machine.Read(read)
+	l.answer(ctx)
+	return nil
+}
+
+// passTime does what has become due. It needs the mutex.
+func (l *log) passTime() error {
 	if err := errors.Join(l.prune(), l.runSchedules(), l.runBulks()); err != nil {
 		return err
 	}
 	var needsTime bool
 	l.machine.Read(func(v fsm.View) { needsTime, _ = v.NeedsTime() })
-	if needsTime {
-		if _, err := l.append(fsm.Command{Body: &fsm.Tick{}}); err != nil {
-			return registry.Errorf(registry.CodeInternal, registry.Fields{}, "apply: %v", err)
-		}
-		if err := l.upkeep(); err != nil {
-			return err
-		}
+	if !needsTime {
+		return nil
 	}
-	l.machine.Read(read)
-	l.answer(ctx)
-	return nil
+	if _, err := l.append(fsm.Command{Body: &fsm.Tick{}}); err != nil {
+		return registry.Errorf(registry.CodeInternal, registry.Fields{}, "apply: %v", err)
+	}
+	return l.upkeep()
 }
 
 func (l *log) answer(ctx context.Context) {

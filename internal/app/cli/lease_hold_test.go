@@ -108,9 +108,9 @@ func TestLeaseHold(t *testing.T) {
 	t.Run("creates a temporary lock, a lock of a kind, or a slot", func(t *testing.T) {
 		d := newDesk(t)
 		hold(d, "--temporary --kind billing", "exit 0")
-		hold(d, "--register --slots 2", "exit 0")
+		hold(d, "--slots 2", "exit 0")
 		d.claim("p/slot-0", "other")
-		if got := hold(d, "--register --slots 2", "echo $HOLDFAST_SLOT $HOLDFAST_PROCESS_ID"); got.stdout != "1 p/slot-1\n" {
+		if got := hold(d, "--slots 2", "echo $HOLDFAST_SLOT $HOLDFAST_PROCESS_ID"); got.stdout != "1 p/slot-1\n" {
 			t.Errorf("%+v", got)
 		}
 		page, err := d.ListLocks(t.Context(), registry.LockFilter{}, registry.PageRequest{})

@@ -158,6 +158,9 @@ func (w *Waiter) try(ctx context.Context) error {
 // waitInQueue makes one call.
 func (w *Waiter) waitInQueue(ctx context.Context) error {
 	request := w.Request
+	if err := rules.ValidateLockRequest(&request); err != nil { // or the encoder would, with another field
+		return err
+	}
 	if w.IsDead != nil { // to check the holder as often as a waiter that polls
 		request.WaitMs = min(request.WaitMs, uint64(lastPause.Milliseconds()))
 	}
@@ -216,6 +219,13 @@ func (w *Waiter) reclaim(ctx context.Context, held *HeldError) error {
 
 // Abandon releases any lease of the owner, after a wait that has failed with MaybeGranted.
 func (w *Waiter) Abandon(ctx context.Context) error {
+	// Without a client session, a canceled claim may still be in flight. This write follows it, and
+	// changes nothing.
+	if w.Queue != nil {
+		if err := w.Registry.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: w.Request.Name, LeaseToken: "none"}); err != nil {
+			return err
+		}
+	}
 	for _, id := range rules.LockIDs(w.Request.Name, w.Request.Slots) {
 		// With a view, the leader does not take this read for that of a client that polls.
 		held, err := w.Registry.GetProcessLease(registry.WithView(ctx), id)

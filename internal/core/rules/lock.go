@@ -56,7 +56,8 @@ func IsLock(stored *registry.ProcessRegistration) bool {
 	if slices.Equal(stored.LimitKeys, []string{HoldKey}) { // a restore adds it to every process
 		plain.LimitKeys = stored.LimitKeys
 	}
-	return Similar(&plain, stored) && len(stored.Input.Metadata) == 0
+	metadata := string(stored.Input.Metadata)
+	return Similar(&plain, stored) && (metadata == "" || metadata == "null")
 }
 
 // IsSlot reports whether a stored registration is that of a slot.

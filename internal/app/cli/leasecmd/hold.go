@@ -80,7 +80,7 @@ directly. Processes left running after the command exits are not covered by the 
 		Example: `  holdfast lease hold locks/nightly --register -- ./backup.sh
   holdfast lease hold locks/leader --register --wait -- ./scheduler
   holdfast lease hold locks/order-42 --temporary --max-wait 10s -- ./ship.sh 42
-  holdfast lease hold locks/gpus --register --slots 4 --wait -- ./train.sh
+  holdfast lease hold locks/gpus --slots 4 --wait -- ./train.sh
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
 		Args: cmdline.OneAndCommand("process id", true),
 	}
@@ -93,7 +93,7 @@ directly. Processes left running after the command exits are not covered by the 
 	cmd.Flags().DurationVar(&flags.maxWait, "max-wait", 0, "wait at most this long, for example 1m; implies --wait")
 	cmd.Flags().BoolVar(&flags.temporary, "temporary", false, "create a missing lock that is deleted when it is free; implies --register")
 	cmd.Flags().StringVar(&flags.kind, "kind", "", "create a missing lock with this `kind`, for a token that is limited to kinds; implies --register")
-	cmd.Flags().Uint32Var(&flags.slots, "slots", 0, "hold one of this `number` of slots (a semaphore)")
+	cmd.Flags().Uint32Var(&flags.slots, "slots", 0, "hold one of this `number` of slots (a semaphore); implies --register")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.complete(cmd); err != nil {
 			return err
@@ -120,7 +120,7 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 	case f.wait:
 		f.maxWait = locks.NoLimit
 	}
-	f.register = f.register || f.temporary || f.kind != ""
+	f.register = f.register || f.temporary || f.kind != "" || f.slots > 0
 	f.ownIncarnation = cmd.Flags().Changed("incarnation")
 	if !f.ownIncarnation {
 		f.owner.IncarnationID = cmdline.RandomID()
