@@ -126,6 +126,9 @@ func (c *consistency) processes() {
 		if p.leased() {
 			counts.LiveLeases++
 		}
+		if p.leased() && running && p.common.Disposition == registry.ExternallyOwned {
+			counts.HeldLocks++
+		}
 		if target := p.wakeTarget; target != nil {
 			targeting++
 			set := s.wakeTargets[target.SessionID]
@@ -159,7 +162,7 @@ func (c *consistency) processes() {
 func (q *queue) dump() string {
 	out := fmt.Sprintln("exhausted", q.exhausted.Keys(), "due", q.timers.Items(), q.clockTimers.Items(), "leases", q.held, q.live)
 	q.kinds.Scan(func(kind string, of *ofKind) bool {
-		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.running, of.failing)
+		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.running, of.failing, of.locks, of.heldLocks, of.failingLocks)
 		return true
 	})
 	for _, h := range q.holders.Items() {
