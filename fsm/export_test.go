@@ -71,6 +71,7 @@ func (m *Machine) CheckConsistency() error {
 	c.permits()
 	c.trees()
 	c.keys()
+	c.locks()
 	c.grants()
 	c.sessions()
 	c.backlog()
@@ -245,6 +246,18 @@ func (c *consistency) keys() {
 		return true
 	})
 	c.want(slices.Equal(s.merges.byID.Values(), again.merges.byID.Values()) && s.merges.bytes == again.merges.bytes, "the merged IDs %v are not those of the rows", s.merges.byID.Keys())
+}
+
+// locks derives the index of locks from the rows.
+func (c *consistency) locks() {
+	x, again := &c.state.locks, newLockIndex()
+	c.state.processes.Scan(func(id string, p *process) bool {
+		again.move(nil, p)
+		c.want(!p.temporary() || p.mayBeLock() && len(p.events) == 0, "%q is temporary, but has events or is no lock", id)
+		return true
+	})
+	c.want(slices.Equal(x.ids.Keys(), again.ids.Keys()), "%d locks are indexed, of %d, or wrong ones", x.ids.Len(), again.ids.Len())
+	c.want(slices.Equal(x.deletions.Items(), again.deletions.Items()), "%d deletions of locks are indexed, of %d, or wrong ones", x.deletions.Len(), again.deletions.Len())
 }
 
 // lines makes the tree anew from the rows, and compares its sums.

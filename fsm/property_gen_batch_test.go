@@ -107,6 +107,8 @@ func drawn(op model.Op, command fsm.Command) model.Op {
 			chosen = append(chosen, model.Chosen(c))
 		}
 		return model.PruneProcesses{Chosen: chosen, Outlived: body.Outlived, WhenFull: body.WhenFull}
+	case *fsm.DeleteLocks:
+		return model.DeleteLocks{}
 	case *fsm.OpenSession:
 		return model.OpenSession{ID: fmt.Sprintf("%x", body.ID)}
 	case *fsm.Batch:

@@ -140,6 +140,7 @@ var generators = []generator{
 	{"settle", 2, (*harness).settleCall},
 	{"open", 1, (*harness).openCall},
 	{"close", 1, (*harness).closeCall},
+	{"create a lock", 1, (*harness).createLockCall},
 }
 
 // weighted has every generator as often as it weighs.

@@ -145,6 +145,7 @@ func (h *harness) commit(t *rapid.T, decidedIn, committedIn uint64, commands ...
 	clear(data)
 	h.records[len(h.records)-1].data = mustEncode(t, fsm.Entry{Term: decidedIn, StampMs: h.stamp, Commands: commands})
 	h.checkInvariants(t, commands)
+	h.observeHolders(t, commands, result)
 	return result
 }
 
@@ -209,6 +210,9 @@ func dump(v any) string {
 		}
 		if len(v.Limits) > 0 {
 			out += "\n  " + dump(v.Limits)
+		}
+		if len(v.Locks) > 0 {
+			out += "\n  " + dump(v.Locks)
 		}
 		if len(v.Schedules) > 0 {
 			out += "\n  " + dump(v.Schedules)

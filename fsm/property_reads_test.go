@@ -31,6 +31,7 @@ func (h *harness) checkReads(t *rapid.T) {
 	h.checkPhases(t)
 	h.checkLimits(t, size)
 	h.checkSchedules(t, size)
+	h.checkLocks(t, size)
 	h.checkTime(t)
 	h.checkRetention(t)
 }
@@ -168,7 +169,7 @@ func (h *harness) same(t *rapid.T, op model.Op, got model.Answer) {
 func (h *harness) checkTime(t *rapid.T) {
 	needs := h.model.NeedsTime()
 	h.log.machine.Read(func(v fsm.View) {
-		urgent := len(v.Exhausted(1))+len(h.model.ChildrenToCancel())+len(h.model.Orphans()) > 0
+		urgent := len(v.Exhausted(1))+len(h.model.ChildrenToCancel())+len(h.model.Orphans())+len(h.model.DueLocks()) > 0
 		if needed, dueMs := v.NeedsTime(); needed != (needs || urgent) || (dueMs == 0) != urgent {
 			t.Fatalf("the machine needs time: %v, in %d ms, something runs on it: %v, the leader has work: %v", needed, dueMs, needs, urgent)
 		}

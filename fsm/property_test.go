@@ -68,6 +68,8 @@ type harness struct {
 	prunedLeases map[uint64]bool
 	// finishes are the changes that have finished a process.
 	finishes []registry.ProcessChange
+	// observed has the fencing tokens of the held locks, as an observer of the entries knows them.
+	observed map[string]uint64
 }
 
 // countingEntropy is a source of random bits that repeats nothing.
@@ -84,6 +86,7 @@ func newHarness(t *rapid.T, seen *reach) *harness {
 		follower: fsm.NewMachine(), quiet: fsm.NewMachine(), model: model.New(), reach: seen, stamp: 1_000_000,
 		generators: generators, weighted: weighted(generators), seen: map[uint64]registry.ProcessLease{}, registrations: map[string]registry.ProcessRegistration{},
 		logs: map[string]fsm.MemberLog{}, ids: processIDs, live: map[uint64]liveLease{}, prunedLeases: map[uint64]bool{},
+		observed: map[string]uint64{},
 	}
 	h.saved = append(h.saved, saved{h.follower.Snapshot(), 0})
 	h.takeover(t, 1)
@@ -240,6 +243,7 @@ func (h *harness) checkState(t *rapid.T) {
 	if p.Index != h.index {
 		t.Fatalf("the state machine is at index %d of %d", p.Index, h.index)
 	}
+	h.checkObserver(t)
 	for _, machine := range []*fsm.Machine{h.log.machine, h.follower} {
 		if err := machine.CheckConsistency(); err != nil {
 			t.Fatal(err)

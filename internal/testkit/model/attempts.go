@@ -205,7 +205,7 @@ func (s *State) park(op Park) Answer {
 	}
 	s.releaseToWait(p)
 	s.endLease(p, registry.RunFailure{})
-	p.Lease = Lease{Fencing: p.Lease.Fencing}
+	s.vacate(p)
 	s.Revision++
 	return Answer{}
 }

@@ -110,6 +110,7 @@ func (s *State) store(p *Process, e Event) {
 		p.withdrawTails(e.ProcessEvent)
 	}
 	p.Events = append(p.Events, e)
+	p.Temporary = false
 	if parked := p.Runs.Parked; parked != nil && signalledBy(*parked, e.ProcessEvent) {
 		p.wake()
 	}

@@ -10,8 +10,9 @@ import (
 
 // grantHandle models spec 5.4. A repeat is a change, even with an equal descriptor.
 func (s *State) grantHandle(op GrantHandle) Answer {
-	return s.withProcess(op.ProcessID, func(*Process) Answer {
+	return s.withProcess(op.ProcessID, func(p *Process) Answer {
 		key := Grant{op.Scope, op.ProcessID}
+		p.Temporary = false
 		s.Grants[key] = op.Descriptor
 		s.Revision++
 		return Answer{Grants: s.grants(func(g Grant) bool { return g == key })}

@@ -153,7 +153,7 @@ func (s *State) release(p *Process) {
 		p.Runs.LateCall = &registry.LateCall{}
 	}
 	s.endLease(p, registry.RunFailure{})
-	p.Lease = Lease{Fencing: p.Lease.Fencing}
+	s.vacate(p)
 	s.Revision++
 }
 

@@ -137,6 +137,10 @@ type Process struct {
 	// generation was registered with. See spec 15.2.
 	Successor      *Successor
 	InitialSignals int
+	// Temporary is true for a lock that is deleted when it is free. FreeSinceMs is the lease time at which
+	// such a lock was created or last became free. See spec 20.
+	Temporary   bool
+	FreeSinceMs uint64
 }
 
 // Event is a stored event. Repeats of it have the same hash.
@@ -192,6 +196,7 @@ type Answer struct {
 	// Schedules is the result of ListSchedules.
 	Schedules []registry.ScheduleRecord
 	Limits    []registry.LimitRecord
+	Locks     []registry.LockStatus `json:",omitempty"`
 	// Ends has the error code of each item of FinishProcesses or WriteStreams, or 0 for success.
 	Ends []registry.Code
 	// Again is true for the cached response to a retried write. For writes in a client session and

@@ -15,12 +15,18 @@ type register struct {
 	Registration registry.ProcessRegistration
 	// Scheduled is true for the job of a schedule, and Spawned if a batch has just recorded its spawn.
 	Scheduled, Spawned bool
+	// Temporary is true for a temporary lock. See spec 20.
+	Temporary bool
 }
 
 func (op register) step(s *State) Answer {
 	r, sum := completed(op.Registration)
 	hash := hex.EncodeToString(sum[:])
 	if a, found := s.repeatRegistration(r, hash); found {
+		if p := s.Processes[r.ID]; a.Code == 0 && p != nil && p.Temporary && !op.Temporary {
+			p.Temporary = false
+			s.Revision++
+		}
 		return a
 	}
 	if holder := s.Holder(r); holder != nil {
@@ -29,7 +35,12 @@ func (op register) step(s *State) Answer {
 	if !op.Scheduled && s.exceedsShare(&Process{Registration: r}) {
 		return refuse(registry.CodeQuotaExceeded, r.ID)
 	}
-	return s.create(r, hash, op.Spawned)
+	a := s.create(r, hash, op.Spawned)
+	if a.Code == 0 && op.Temporary {
+		p := s.Processes[r.ID]
+		p.Temporary, p.FreeSinceMs = true, s.LeaseTimeMs
+	}
+	return a
 }
 
 // completed returns a registration with all its event types, and its hash.

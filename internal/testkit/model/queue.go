@@ -130,7 +130,7 @@ func (s *State) isIdle(p *Process) bool {
 // something is due later. See spec A4, A9 and A25.
 func (s *State) NeedsTime() bool {
 	for _, p := range s.Processes {
-		if s.live(p.Lease) || p.isProvisional() || p.Runs.NotBeforeMs > 0 && s.waits(p) || p.State == registry.StateRunning && (p.Registration.Policy.TotalMs > 0 || p.CleanupEndMs > 0) && !s.isOutOfTime(p) {
+		if s.live(p.Lease) || p.Temporary || p.isProvisional() || p.Runs.NotBeforeMs > 0 && s.waits(p) || p.State == registry.StateRunning && (p.Registration.Policy.TotalMs > 0 || p.CleanupEndMs > 0) && !s.isOutOfTime(p) {
 			return true
 		}
 	}
