@@ -16,6 +16,14 @@ type breakage struct {
 }
 
 var breakages = []breakage{
+	{"places are forgotten", "a call returns a place instead of waiting for longer than the limit",
+		withLockRequests(func(r *registry.LockRequest) { r.Place, r.KeepPlace, r.WaitMs = 0, false, 0 })},
+	{"jobs are accepted as locks", "the ID of a job names a lock only with AllowJob",
+		withLockRequests(func(r *registry.LockRequest) { r.AllowJob = true })},
+	{"every lock is permanent", "a temporary lock is deleted when it has been free for ten seconds, and its tokens still grow",
+		withLockRequests(func(r *registry.LockRequest) { r.Temporary = false })},
+	{"a semaphore has a slot too many", "a semaphore has as many holders as slots, and one queue",
+		withLockRequests(func(r *registry.LockRequest) { r.Slots++ })},
 	{"lists come in another order", "a list is by id ascending, bytewise",
 		func(r registry.Registry) registry.Registry { return reversedLists{r} }},
 	{"lists forget that there is more", "pages of any size make up the same list",

@@ -496,3 +496,18 @@ func (r newestFirst) ClaimNext(ctx context.Context, q registry.ClaimNextRequest)
 	slices.Reverse(claimed)
 	return claimed, err
 }
+
+// changedLockRequests changes each request before a sound registry gets it.
+type changedLockRequests struct {
+	*memory.Registry
+	change func(*registry.LockRequest)
+}
+
+func withLockRequests(change func(*registry.LockRequest)) func(registry.Registry) registry.Registry {
+	return func(r registry.Registry) registry.Registry { return changedLockRequests{r.(*memory.Registry), change} }
+}
+
+func (r changedLockRequests) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
+	r.change(&request)
+	return r.Registry.AcquireLock(ctx, request)
+}

@@ -147,3 +147,17 @@ var notOfMethods = map[string]string{
 	"5.43": "about nodes",
 	"5.51": "about workers, whom only a leader knows",
 }
+
+// TestLockChecks_PassWithoutLocks runs the checks that need a clock, which the interface does not select.
+func TestLockChecks_PassWithoutLocks(t *testing.T) {
+	for _, check := range registrytest.Checks() {
+		if !strings.Contains(check.Why, "5.56") || check.Needs == registrytest.NeedsLocks {
+			continue
+		}
+		h := sound()
+		h.Registry = struct{ registry.Registry }{h.Registry}
+		if failures := judge(t, check, h); len(failures) > 0 {
+			t.Errorf("%s: %s", check.Name, failures[0])
+		}
+	}
+}

@@ -113,6 +113,8 @@ const (
 	NeedsQuestions Need = "questions"
 	// NeedsFailureHandlers requires [registry.FailureHandlers] and what [NeedsReplay] does.
 	NeedsFailureHandlers Need = "failure handlers"
+	// NeedsLocks requires [registry.Locks].
+	NeedsLocks Need = "locks"
 )
 
 // offers reports whether the harness has the capability.
@@ -129,6 +131,7 @@ func (h Harness) offers(need Need) bool {
 		NeedsPruning:     implements[registry.Pruning](r),
 		NeedsActivities:  implements[registry.Activities](r),
 		NeedsSchedules:   implements[registry.Schedules](r),
+		NeedsLocks:       implements[registry.Locks](r),
 	}
 	has[NeedsLimits] = implements[registry.Limits](r) && has[NeedsQueue]
 	has[NeedsLives] = implements[registry.Lives](r) && has[NeedsQueue]

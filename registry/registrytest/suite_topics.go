@@ -52,6 +52,8 @@ var topics = []topic{
 	{"Conversations", needing(NeedsConversations, conversationChecks)},
 	{"Open questions", needing(NeedsQuestions, questionChecks)},
 	{"Failure handlers", needing(NeedsFailureHandlers, failureHandlerChecks)},
+	{"Locks", needing(NeedsLocks, slices.Concat(lockChecks, slotChecks, temporaryLockChecks))},
+	{"Observing locks", needing(NeedsLocks, lockObserverChecks)},
 }
 
 // needing gives the checks that name no capability of their own that of their topic.
