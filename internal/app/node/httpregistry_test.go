@@ -32,6 +32,7 @@ var (
 	_ registry.Batches  = httpRegistry{}
 	_ registry.Sessions = httpRegistry{}
 	_ registry.Fences   = httpRegistry{}
+	_ registry.Locks    = httpRegistry{}
 )
 
 type args = map[string]any
@@ -137,6 +138,7 @@ type list struct {
 	Events        []registry.ProcessEvent            `json:"events"`
 	Entries       []registry.ProcessHandleGrantEntry `json:"entries"`
 	Grants        []registry.ProcessHandleGrant      `json:"grants"`
+	Locks         []registry.LockStatus              `json:"locks"`
 	NextPageToken string                             `json:"next_page_token"`
 }
 
@@ -389,4 +391,24 @@ func (r httpRegistry) Batch(ctx context.Context, operations []registry.Operation
 		answers[i] = registry.OperationAnswer(answer.Answers[i])
 	}
 	return answers, nil
+}
+
+func (r httpRegistry) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
+	return post[registry.LockOutcome](ctx, r, "AcquireLock", args{
+		"name": request.Name, "owner": request.Owner, "ttl_ms": request.TTLMs, "wait_ms": request.WaitMs, "place": request.Place, "keep_place": request.KeepPlace,
+		"register": request.Register, "kind": request.Kind, "temporary": request.Temporary, "slots": request.Slots, "allow_job": request.AllowJob,
+	})
+}
+
+func lockFilterOf(filter registry.LockFilter) args {
+	return args{"name": filter.Name, "prefix": filter.Prefix, "held": filter.Held}
+}
+
+func (r httpRegistry) ListLocks(ctx context.Context, filter registry.LockFilter, page registry.PageRequest) (registry.Page[registry.LockStatus], error) {
+	answer, err := post[list](ctx, r, "ListLocks", args{"filter": lockFilterOf(filter), "page": pageOf(page)})
+	return registry.Page[registry.LockStatus]{Items: answer.Locks, NextToken: answer.NextPageToken}, err
+}
+
+func (r httpRegistry) AwaitLockChanges(ctx context.Context, filter registry.LockFilter, cursor string, waitMs uint64) (registry.LockChanges, error) {
+	return post[registry.LockChanges](ctx, r, "AwaitLockChanges", args{"filter": lockFilterOf(filter), "cursor": cursor, "wait_ms": waitMs})
 }
