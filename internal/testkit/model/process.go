@@ -23,7 +23,7 @@ func (op register) step(s *State) Answer {
 	r, sum := completed(op.Registration)
 	hash := hex.EncodeToString(sum[:])
 	if a, found := s.repeatRegistration(r, hash); found {
-		if p := s.Processes[r.ID]; a.Code == 0 && p != nil && p.Temporary && !op.Temporary {
+		if p := s.Processes[r.ID]; a.Code == 0 && p != nil && p.Hash == hash && p.Temporary && !op.Temporary {
 			p.Temporary = false
 			s.Revision++
 		}
