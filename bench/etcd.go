@@ -39,6 +39,10 @@ func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, er
 	if err := build(ctx, binary, "go.etcd.io/etcd/server/v3"); err != nil {
 		return nil, err
 	}
+	return startEtcdBinary(ctx, binary, work, d, nodes)
+}
+
+func startEtcdBinary(ctx context.Context, binary, work string, d disks, nodes int) (system, error) {
 	const portsEach = 3
 	distances := make([]int, nodes*portsEach)
 	for i := range distances {
@@ -120,19 +124,27 @@ func (e *etcd) Memory(ctx context.Context) (sum uint64, err error) {
 	return sum, nil
 }
 
-func (e *etcd) KillLeader(ctx context.Context) error {
+func (e *etcd) leader(ctx context.Context) (*member, error) {
 	for _, m := range e.members {
 		status, err := e.client.Status(ctx, m.client)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if status.Header.MemberId == status.Leader {
-			e.killed = m
-			m.kill()
-			return nil
+			return m, nil
 		}
 	}
-	return errors.New("etcd has no leader")
+	return nil, errors.New("etcd has no leader")
+}
+
+func (e *etcd) KillLeader(ctx context.Context) error {
+	leader, err := e.leader(ctx)
+	if err != nil {
+		return err
+	}
+	e.killed = leader
+	leader.kill()
+	return nil
 }
 
 func (e *etcd) Revive(ctx context.Context) error {

@@ -55,26 +55,42 @@ func residentMemory(ctx context.Context, url string) (uint64, error) {
 
 // gauge reads a metric without labels.
 func gauge(ctx context.Context, url, name string) (float64, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	values, err := scrape(ctx, url, name)
 	if err != nil {
 		return 0, err
 	}
+	return values[0], nil
+}
+
+// scrape reads several metrics at one moment. It adds up the series of each, and takes the sum of a
+// histogram.
+func scrape(ctx context.Context, url string, names ...string) ([]float64, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer response.Body.Close()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(response.Body)
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", url, err)
+		return nil, fmt.Errorf("%s: %w", url, err)
 	}
-	family := families[name]
-	if family == nil {
-		return 0, fmt.Errorf("%s does not have %s", url, name)
+	values := make([]float64, len(names))
+	for i, name := range names {
+		family := families[name]
+		if family == nil {
+			return nil, fmt.Errorf("%s does not have %s", url, name)
+		}
+		for _, series := range family.Metric {
+			// Two of the three are nil and return 0.
+			values[i] += series.GetGauge().GetValue() + series.GetCounter().GetValue() + series.GetHistogram().GetSampleSum()
+		}
 	}
-	// One of the two is nil and returns 0.
-	return family.Metric[0].GetGauge().GetValue() + family.Metric[0].GetCounter().GetValue(), nil
+	return values, nil
 }
 
 // sizeOf returns the total size of the files under a directory, in bytes.

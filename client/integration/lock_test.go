@@ -2,15 +2,10 @@ package integration_test
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -61,42 +56,4 @@ func TestLock_WaitsAcrossAFailover(t *testing.T) {
 	awaitRead()
 	check(t, holder.Release(t.Context()))
 	check(t, <-locked)
-}
-
-// BenchmarkLockHandover measures the time from the call of Release until a waiter has the lock.
-func BenchmarkLockHandover(b *testing.B) {
-	c := dial(b, nodetest.Start(b, 3, nil))
-	for _, waiters := range []int{2, 100} {
-		b.Run(fmt.Sprintf("waiters=%d", waiters), func(b *testing.B) {
-			var group sync.WaitGroup
-			defer group.Wait()
-			ctx, cancel := context.WithCancel(b.Context())
-			defer cancel()
-			granted := make(chan *client.Lease, 1)
-			wait := func() {
-				if lease, err := client.Lock(ctx, c, b.Name(), time.Minute); err == nil {
-					granted <- lease
-				}
-			}
-			for range waiters {
-				group.Go(wait)
-			}
-			holder := <-granted
-			var times []time.Duration
-			for b.Loop() {
-				group.Go(wait)
-				time.Sleep(500*time.Millisecond + rand.N(250*time.Millisecond)) // until all waiters poll at their slowest
-				began := time.Now()
-				check(b, holder.Release(ctx))
-				holder = <-granted
-				times = append(times, time.Since(began))
-			}
-			cancel()
-			check(b, holder.Release(ctx))
-			slices.Sort(times)
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(times[len(times)/2].Seconds()*1000, "median-ms")
-			b.ReportMetric(slices.Max(times).Seconds()*1000, "max-ms")
-		})
-	}
 }
