@@ -222,6 +222,8 @@ func (r *reach) countLocks(before, after *model.State, op model.Op, a model.Answ
 
 // TestLocksAgreeWithTheModel creates, uses and deletes temporary locks among all other calls. The leader's
 // upkeep is one of the random calls, so it is often late.
+//
+// Covers G3.
 func TestLocksAgreeWithTheModel(t *testing.T) {
 	seen := newReach()
 	seen.check(t, map[string][]string{
