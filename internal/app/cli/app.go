@@ -164,8 +164,8 @@ Command-specific exit codes:
 	addGroup(root, "Getting started", trialcmd.Demo(term, conn, env), nodecmd.Dev(term, conn, env, start, version), a.completionCommand(), a.versionCommand())
 	addGroup(root, "Jobs", jobcmd.Job(term, conn), queuecmd.Queue(term, conn), workercmd.Worker(term, conn), schedulecmd.Schedule(term, conn), queuecmd.Limit(term, conn), jobcmd.Bulk(term, conn),
 		outboxcmd.Outbox(term, conn, env))
-	addGroup(root, "Registry", processcmd.Process(term, conn), eventcmd.Event(term, conn), leasecmd.Lease(term, conn), grantcmd.Grant(term, conn), eventcmd.Wake(term, conn),
-		grantcmd.Session(term, conn), eventcmd.Changes(term, conn))
+	addGroup(root, "Registry", processcmd.Process(term, conn), eventcmd.Event(term, conn), leasecmd.Lease(term, conn), leasecmd.Lock(term, conn), grantcmd.Grant(term, conn),
+		eventcmd.Wake(term, conn), grantcmd.Session(term, conn), eventcmd.Changes(term, conn))
 	addGroup(root, "Cluster operations", nodecmd.Serve(term, conn, env, start, version), nodecmd.Config(term, conn, env, start, version), clustercmd.Cluster(term, conn), nodecmd.Health(term, conn, env, start, version),
 		retentioncmd.Retention(term, conn, env), retentioncmd.Archive(term, conn, env), backupcmd.Backup(term, conn, env), backupcmd.Recover(term, conn, env), backupcmd.ValueStore(term, conn, env))
 	addGroup(root, "Security", authcmd.Cert(term, conn), authcmd.Token(term, conn), authcmd.Person(term, conn))

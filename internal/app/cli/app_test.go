@@ -291,7 +291,7 @@ func TestHelp_EveryCommandHasIt(t *testing.T) {
 				t.Error("the summary, the long help or the examples are missing")
 			}
 			for _, args := range exampleCalls(t, cmd.Example) {
-				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && (args[0] == "worker" || args[1] == "check") || slices.Contains(args, "--to") && args[0] == "archive" || slices.Contains(args, "--from") && args[0] == "outbox" {
+				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "observe") || slices.Contains(args, "--") && (args[0] == "worker" || args[1] == "check") || slices.Contains(args, "--to") && args[0] == "archive" || slices.Contains(args, "--from") && args[0] == "outbox" {
 					// These run until they are stopped or for as long as requested, or would start a worker, or contact S3 or a database.
 					checkFlags(t, cmd.Root(), args)
 					continue

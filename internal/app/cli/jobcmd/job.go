@@ -50,7 +50,7 @@ func Shared(term *ui.Terminal, conn *remote.Connector, n cmdline.Subject) []*cob
 
 const statusHelp = `An unfinished {job} is queued (ready for a worker), running, waiting (for a time, a signal, a
 child, a limit or a budget) or backing off (before a retry). For --status and in the JSON field
-status, all four are running.`
+status, all four are running, and so is a held or free lock: see "lock list".`
 
 func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 	return &cobra.Command{

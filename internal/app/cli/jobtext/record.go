@@ -88,6 +88,9 @@ func (p Printer) recordRows(t *ui.Table, r registry.ProcessRecord, entries []*jo
 
 // currentError says why a process has failed or is failing. Otherwise it is zero.
 func currentError(r *registry.ProcessRecord) journal.Error {
+	if isLock(r) {
+		return journal.Error{}
+	}
 	_, message := rules.Failing(r)
 	if r.Status.State == registry.StateFailed {
 		message = r.Status.AwaitOutput.Message
@@ -190,6 +193,13 @@ func runsRows(t *ui.Table, r *registry.ProcessRecord) {
 	keyRows(t, r)
 	t.Fact("limit keys", strings.Join(r.LimitKeys, ", "))
 	t.Fact("throttled by", strings.Join(r.HeldBackBy, ", "))
+	if isLock(r) { // its record counts each holder as an attempt, and a lost lease as a failure
+		if lost := r.Runs.LastFailure; lost != nil {
+			t.Row("last lost lease", ui.Time(lost.AtMs)+" "+ui.CodeAndMessage(lost.Code, lost.Message))
+		}
+		cancellationRows(t, r)
+		return
+	}
 	if r.Runs.Attempts > 0 {
 		t.Row("attempts", ui.Number(jobs.ServedView(r).Attempts))
 	}
@@ -253,7 +263,7 @@ func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject
 		shown := []bool{
 			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Parent != nil }),
 			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Descendants != nil }),
-			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return rules.FailureCode(&r) != "" }),
+			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return failureCode(&r) != "" }),
 			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 }),
 			slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return keysCell(&r) != "-" }),
 		}
@@ -274,9 +284,13 @@ func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject
 				r.View = viewFromOlderNode(ctx, s, r)
 				leaseReads++
 			}
+			attempts, failures := "-", "-"
+			if !isLock(r) {
+				attempts, failures = ui.Number(jobs.ServedView(r).Attempts), ui.Number(r.Runs.Failures)
+			}
 			row([]string{cmp.Or(CauseID(r), "-"), cmp.Or(CountsOf(r.Descendants).String(), "-"),
-				cmp.Or(ui.Shorten(rules.FailureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps), keysCell(r)},
-				r.ID, r.Identity.Kind, RecordStatus(r)+CancelingMark(r), ui.Number(jobs.ServedView(r).Attempts), ui.Number(r.Runs.Failures), cmp.Or(WaitsFor(r), "-"),
+				cmp.Or(ui.Shorten(failureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps), keysCell(r)},
+				r.ID, r.Identity.Kind, RecordStatus(r)+CancelingMark(r), attempts, failures, cmp.Or(WaitsFor(r), "-"),
 				ui.Since(r.CreatedAtMs, nowMs), ui.Since(r.UpdatedAtMs, nowMs)+" ago")
 			if !r.Status.State.Terminal() {
 				unfinished[r.Identity.Kind] = true

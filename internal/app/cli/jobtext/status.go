@@ -19,16 +19,42 @@ import (
 // statusUnfinished stands for queued or running, where a record has no view to tell them apart.
 const statusUnfinished = "unfinished"
 
-// RecordStatus returns the phase of an unfinished job, and the state of a finished one.
+// isLock reports whether a record is that of a lock in use. The response to a write has no view.
+func isLock(r *registry.ProcessRecord) bool {
+	if r.View == nil {
+		return !r.Status.State.Terminal() && rules.IsLock(&r.ProcessRegistration)
+	}
+	return !r.Status.State.Terminal() && r.View.Lock
+}
+
+// failureCode is [rules.FailureCode], except that a lock does not fail when a holder loses it.
+func failureCode(r *registry.ProcessRecord) string {
+	if isLock(r) {
+		return ""
+	}
+	return rules.FailureCode(r)
+}
+
+// RecordStatus returns the phase of an unfinished job, the state of a finished one, or whether a lock is held.
 func RecordStatus(r *registry.ProcessRecord) string {
-	if r.Status.State.Terminal() {
+	switch lock := isLock(r); {
+	case r.Status.State.Terminal():
 		return r.Status.State.String()
+	case lock && r.View == nil:
+		return "lock"
+	case lock && r.View.Holder == "":
+		return "free lock"
+	case lock:
+		return "held lock"
 	}
 	return cmp.Or(strings.ReplaceAll(jobs.ServedView(r).Phase.String(), "_", " "), statusUnfinished)
 }
 
 // WaitsFor lists what a process is waiting for, or returns "".
 func WaitsFor(r *registry.ProcessRecord) string {
+	if isLock(r) { // a claim ignores the backoff after a lost lease
+		return ""
+	}
 	var things []string
 	for _, wait := range jobs.ServedView(r).Waits {
 		things = append(things, waitText(wait))
@@ -70,7 +96,9 @@ func waitText(wait registry.OpenWait) string {
 
 func statusRows(t *ui.Table, r *registry.ProcessRecord) {
 	t.Row("status", RecordStatus(r))
-	if r.View != nil && !r.Status.State.Terminal() {
+	if r.View != nil && isLock(r) {
+		t.Fact("holder", r.View.Holder)
+	} else if r.View != nil && !r.Status.State.Terminal() {
 		t.Fact("worker", r.View.Holder)
 		t.Fact("progress", ui.ValueText(r.View.Progress))
 	}

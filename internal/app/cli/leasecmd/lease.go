@@ -1,4 +1,4 @@
-// Package leasecmd has the command lease.
+// Package leasecmd has the commands lease and lock.
 package leasecmd
 
 import (
@@ -115,7 +115,7 @@ The new lease is tied to --pid, so that it can be reclaimed in turn.`,
 // reclaim takes over the lease if its holder is dead. It calls the cluster even if the holder looks
 // alive, because only the cluster knows whether the lease is still held.
 func (g *group) reclaim(ctx context.Context, s remote.Server, process string, claimant registry.LeaseOwnerIdentity, ttlMs uint64) error {
-	observed, err := s.GetProcessLease(ctx, process)
+	observed, err := s.GetProcessLease(onlyShown(ctx, new(registry.AnswerInfo)), process)
 	if err != nil {
 		return err
 	}
