@@ -130,6 +130,7 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 	for name, address := range map[string]string{
 		"overview": "", "list": "processes?status=any&time=ended&kind=" + kind, "process": "process?id=" + longID + "2", "activity": "activity?kind=" + kind,
 		"inbox": "inbox", "failures": "failures", "workers": "workers", "schedules": "schedules", "limits": "limits?prefix=", "repairs": "bulks", "nodes": "nodes",
+		"locks": "locks",
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := b.in(t)

@@ -83,7 +83,7 @@ func testButtonsOfRoles(t *testing.T, s *site, b *browser) {
 		})
 	}
 	b.logIn(s, "ben", registry.RoleObserver, "trip")
-	b.offers("header nav a", "Overview,Inbox,Jobs,Failures,Activity,Workers,Schedules,Nodes")
+	b.offers("header nav a", "Overview,Inbox,Jobs,Failures,Activity,Workers,Schedules,Locks,Nodes")
 	b.logIn(s, "ben", registry.RoleMonitor)
 	b.offers("header nav a", "Overview,Workers,Nodes")
 }

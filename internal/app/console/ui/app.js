@@ -186,6 +186,7 @@ const keys = {
   w: pageKey('workers', 'workers'),
   s: pageKey('schedules', 'schedules'),
   l: pageKey('limits', 'limits'),
+  x: pageKey('locks', 'locks'),
   b: pageKey('bulk operations', 'bulks'),
   n: pageKey('nodes', 'nodes'),
   j: ['next row', () => step(1)],

@@ -56,7 +56,8 @@ export const mayRaise = ({ locked }) => may('RaiseBudget') && (!caller || !locke
 /** @type {Record<string, string>} The call without which each page is of no use. */
 const pageCalls = {
   './': 'ListWorkers', inbox: 'ListQuestions', processes: 'SearchProcesses', process: 'GetProcessLease', failures: 'SearchProcesses',
-  activity: 'Activity', workers: 'ListWorkers', schedules: 'ListSchedules', limits: 'ListLimits', bulks: 'ListBulks', nodes: 'ClusterStatus',
+  activity: 'Activity', workers: 'ListWorkers', schedules: 'ListSchedules', limits: 'ListLimits', locks: 'ListLocks',
+  bulks: 'ListBulks', nodes: 'ClusterStatus',
 }
 
 /** @type {(address: string) => boolean} */

@@ -11,6 +11,7 @@ import { fact, h } from './dom.js'
 import { failureFacts } from './failure_handler.js'
 import { parse } from './json.js'
 import { keysOf, kindAddress, processLink, tags } from './links.js'
+import { lockFacts, readLock } from './locks.js'
 import { Output } from './output.js'
 import { progressBar } from './progress.js'
 import { openQuestions, questionList } from './questions.js'
@@ -20,7 +21,7 @@ import { shellOperand, short, spaced } from './text.js'
 import { budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, elapsed, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
+import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, elapsed, failure, instant, isLock, number, sentence, span, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Job')
@@ -67,6 +68,7 @@ async function loadProcess(id) {
   Object.assign(run, { lease, caused: children.records })
   for (const known of [record, ...children.records]) run.learn(known)
   const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
+  if (isLock(record)) return { record, lease, history, wakes: wakes.events, children: children.records, childCount: children.total, lock: await readLock(id) }
   const { kind } = record.identity
   const needsWorker = record.view && !['running', 'finished'].includes(record.view.phase)
   const [around, alone, questions, earliest] = await Promise.all([
@@ -105,15 +107,23 @@ export function show(data) {
   const { record, lease, history, questions } = data
   const end = view.end ?? history.others.length
   const start = Math.max(0, end - eventsPerPage)
+  const lead = h('section', { class: 'lead process' },
+    h('h1', {}, short(record.id)),
+    h('p', {}, stateMark(record), h('span', {}, summary(withTitles(record, history), lease))),
+    blockage(record),
+    data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
+    h('div', { class: 'actions' }, actionsOf(record, lease, history).map(({ name, method, act }) => action(method, name, null, act))))
+  const kind = fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind)))
+  const chronicle = (heading) => [
+    h('div', { class: 'toolbar' }, h(heading, {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.others[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
+    h('ol', { class: 'timeline' }, timeline(data, start, end)),
+    omitted(data),
+  ]
+  if (isLock(record)) return [lead, h('dl', { class: 'figures', 'data-key': 'figures' }, kind, lockFacts(data.lock)), h('section', { class: 'holders', 'data-key': 'holders' }, chronicle('h2'))]
   return [
-    h('section', { class: 'lead process' },
-      h('h1', {}, short(record.id)),
-      h('p', {}, stateMark(record), h('span', {}, summary(withTitles(record, history), lease))),
-      blockage(record),
-      data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
-      h('div', { class: 'actions' }, actionsOf(record, lease, history).map(({ name, method, act }) => action(method, name, null, act)))),
+    lead,
     h('dl', { class: 'figures', 'data-key': 'figures' },
-      fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind))),
+      kind,
       fact('Workflow', record.runs?.workflow),
       times(data),
       fact(lastRepair(record) ? 'Attempts since repair' : 'Attempts', record.view?.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
@@ -139,10 +149,7 @@ export function show(data) {
       h('summary', {}, h('h2', {}, 'Details'), ' ', h('span', {}, ['Settings', 'leases', history.others.some((event) => !event.terminal) && count(history.others.length, 'event')].filter(Boolean).join(', '),
         record.runs?.warnings && [', ', h('em', {}, count(record.runs.warnings.length, 'warning'))])),
       h('div', { class: 'columns' },
-        h('section', {},
-          h('div', { class: 'toolbar' }, h('h3', {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.others[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
-          h('ol', { class: 'timeline' }, timeline(data, start, end)),
-          omitted(data)),
+        h('section', {}, chronicle('h3')),
         facts(data))),
   ]
 }
@@ -243,8 +250,12 @@ function holds(record, lease) {
   const { past_leases: past = [] } = record.runs ?? {}
   const moments = []
   const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' acquired the lease'], detail: `fencing token ${token}` })
-  for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code } of past) {
+  for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code, message } of past) {
     take(owner, token, from)
+    if (code && record.view?.lock) {
+      moments.push({ at, key: `end of ${token}`, ends: true, text: [h('b', {}, short(owner)), ` lost the lease after ${span(at - from)}`], detail: code === 'lease_expired' ? 'It expired.' : message })
+      continue
+    }
     moments.push({
       at, key: `end of ${token}`, ends: true, mark: code && 'alarm',
       text: [h('b', {}, short(owner)), code ? ` failed after ${span(at - from)}` : ' released the lease'],
@@ -270,10 +281,10 @@ function present(record, lease, held) {
   const says = (text, detail) => h('li', { 'data-key': 'now', class: `now${held ? ' held' : ''}` },
     h('time', {}, 'now'), h('div', {}, h('p', {}, text), detail && h('p', { class: 'detail' }, detail)))
   if (isHolder(lease, record)) {
-    return says(['Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
+    return says([isLock(record) ? 'Held by ' : 'Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
   }
   const text = doing(record, now())
-  const due = record.view?.waits?.find((wait) => wait.until_ms)?.until_ms
+  const due = !isLock(record) && record.view?.waits?.find((wait) => wait.until_ms)?.until_ms
   return says(text[0].toUpperCase() + text.slice(1), due > now() && !text.includes(' until ') && `until ${dayAndClock(due, now())}`)
 }
 

@@ -6,7 +6,7 @@ import { h, narrow, table } from './dom.js'
 import { keysOf, processAddress, processLink, tags } from './links.js'
 import { json, short, visible } from './text.js'
 import { treeUsage } from './usage.js'
-import { ago, dayAndClock, descendantsTold, elapsed, failure, number, told } from './words.js'
+import { ago, dayAndClock, descendantsTold, elapsed, failure, isLock, number, told } from './words.js'
 
 const submitted = (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now())
 
@@ -26,12 +26,13 @@ const family = ({ parent, provenance, descendants }) => [
 const phases = { running: 'Running', queued: 'Queued', waiting: 'Waiting', backing_off: 'Retrying' }
 const ends = { completed: 'Completed', failed: 'Failed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
 
-const styles = { Failed: 'alarm', Retrying: 'alarm', Blocked: 'alarm', Running: 'held' }
+const styles = { Failed: 'alarm', Retrying: 'alarm', Blocked: 'alarm', Running: 'held', Held: 'held' }
 
 // stateName is one word. A leader of 0.3.0 serves no view, and so no phase.
 function stateName(record) {
   const { status, view } = record
   if (status.state !== 'running') return ends[status.state] ?? status.state
+  if (isLock(record)) return view.holder ? 'Held' : 'Free'
   if (record.runs?.cancellation) return 'Canceling'
   if (view?.blocked) return 'Blocked'
   if (view?.failing) return 'Retrying'
@@ -63,14 +64,15 @@ export function rows(records, order = 'newest') {
       h('td', { class: `state ${styles[state] ?? ''}` }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
       h('td', { class: 'kind' }, short(record.identity.kind)),
       h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record), blockage(record)),
-      h('td', { class: 'attempts' }, record.view?.attempts > 0 && number(record.view.attempts)),
-      h('td', { class: 'lasted' }, record.runs?.attempts > 0 || record.first_started ? ranFor(record) : ''),
+      h('td', { class: 'attempts' }, !isLock(record) && record.view?.attempts > 0 && number(record.view.attempts)),
+      h('td', { class: 'lasted' }, !isLock(record) && (record.runs?.attempts > 0 || record.first_started) ? ranFor(record) : ''),
       h('td', { class: 'when' }, (order === 'ended' ? finished : submitted)(record)))
   }))
 }
 
 const shapes = {
   running: [['circle', { cx: 8, cy: 8, r: 4.5 }]],
+  lock: [['path', { d: 'M3.5 7.5h9v6h-9zM5.5 7.5V5a2.5 2.5 0 0 1 5 0v2.5' }]],
   completed: [['path', { d: 'M3 8.5l3.2 3.2L13 5' }]],
   failed: [['path', { d: 'M4 4l8 8M12 4l-8 8' }]],
   cancelled: [['path', { d: 'M3.5 8h9' }]],
@@ -79,11 +81,10 @@ const shapes = {
 
 const names = { running: 'unfinished', completed: 'completed', failed: 'failed', cancelled: 'cancelled', abandoned: 'abandoned' }
 
-export function stateMark(record) {
-  const state = record.status.state
-  return h('svg', { class: `mark ${state}${record.view?.failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
-    (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
-}
+export const mark = (state, failing) => h('svg', { class: `mark ${state}${failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
+  (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
+
+export const stateMark = (record) => isLock(record) ? mark('lock') : mark(record.status.state, record.view?.failing)
 
 // lineTold puts an entry of the journal into words. The node has parsed it: see journal.Line.
 // shown is the element for its value.

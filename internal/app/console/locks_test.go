@@ -1,0 +1,227 @@
+//go:build slow
+
+package console_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
+	"github.com/holdfast-registry/holdfast/transport/wire"
+)
+
+func TestLocks(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	b := openBrowser(t, s.front.URL)
+	b.open("locks")
+	b.see("No locks", "A lock appears here")
+	s.expireLock(t, "locks/free")
+	s.expireLock(t, "locks/held")
+	s.holdLock(t, "locks/held", "host-a")
+	for _, test := range []struct {
+		name string
+		run  func(*testing.T, *site, *browser)
+	}{
+		{"a lock is no job", testLockIsNoJob},
+		{"a lock is taken from its holder", testLockEviction},
+		{"filter and pages", testLockPages},
+		{"a lease is read with a view", testLeaseReadsAskForViews},
+		{"an older node", testLocksOnAnOlderNode},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			test.run(t, s, b.in(t))
+			b.in(t).fine()
+		})
+	}
+}
+
+func (s *site) holdLock(t *testing.T, name, owner string) {
+	t.Helper()
+	outcome, err := s.AcquireLock(t.Context(), registry.LockRequest{
+		Name: name, Owner: registry.LeaseOwnerIdentity{OwnerID: owner, IncarnationID: "1"}, TTLMs: 3_600_000, WaitMs: registry.MaxLockWaitMs, Register: true,
+	})
+	if err != nil || outcome.Acquired == nil {
+		t.Fatalf("acquiring %s returned %+v, %v", name, outcome, err)
+	}
+}
+
+// expireLock leaves a free lock whose record has a failed attempt.
+func (s *site) expireLock(t *testing.T, name string) {
+	t.Helper()
+	check(t, locks.Register(t.Context(), s, name, ""))
+	_, err := s.ClaimProcessLease(t.Context(), name, registry.LeaseOwnerIdentity{OwnerID: "crashed", IncarnationID: "1"}, 1)
+	check(t, err)
+	nodetest.Eventually(t, "the lease has expired", func() error {
+		record, err := s.GetProcess(t.Context(), name)
+		if err == nil && record.Runs.LastFailure == nil {
+			return errors.New("it has not")
+		}
+		return err
+	})
+}
+
+// showsNoJob fails the test if the page has the words or the color of a running or failing job.
+func (b *browser) showsNoJob() {
+	b.t.Helper()
+	text := evaluate[string](b, `document.querySelector('main').innerText.replace(document.querySelector('.filter')?.innerText, '')`)
+	for _, word := range []string{"Running", "running", "Retrying", "retrying", "failed"} {
+		if strings.Contains(text, word) {
+			b.t.Errorf("the page says %q:\n%s", word, text)
+		}
+	}
+	b.offers("main .alarm, main .failing", "")
+	b.await("no mark is red", `!document.querySelector('main .failing')`)
+}
+
+func testLockIsNoJob(t *testing.T, s *site, b *browser) {
+	b.open("processes?status=any")
+	b.offers(".processes td.state", "Held,Free")
+	b.offers(".processes td.told", "lock held by host-a,free lock")
+	b.showsNoJob()
+
+	b.open("process?id=locks/free")
+	b.see("Free lock", "crashed lost the lease")
+	b.offers(".actions button", "")
+	b.showsNoJob()
+
+	b.open("process?id=locks/held")
+	b.see("Lock held by host-a for", "Fencing token", "Waiters\nnone")
+	b.showsNoJob()
+
+	b.open("")
+	b.see("Nothing needs attention.", "All queues are empty.", "1 held, 1 free")
+	s.submit(t, "external", "job-of-that-kind")
+	s.next(t, "external")
+	b.see("Failing")
+	b.offers(".work td[data-name]", "1,0,0,0")
+	b.picture()
+	b.click("1 held, 1 free")
+	b.focused("h1", "Locks")
+}
+
+func testLockEviction(t *testing.T, s *site, b *browser) {
+	const waiter = "<b>host-b</b>"
+	var waiting sync.WaitGroup
+	t.Cleanup(waiting.Wait)
+	waiting.Go(func() {
+		if lease, err := client.Lock(t.Context(), s.Client, "locks/held", time.Hour, client.WithOwnerName(waiter)); err == nil {
+			<-t.Context().Done()
+			lease.Close()
+		}
+	})
+	b.open("locks")
+	b.see("1 waiting: "+waiter, "host-a")
+	b.offers(".locks td.state", "Free,Held")
+	b.accessible()
+	b.picture()
+	for _, address := range []string{"locks", "process?id=locks/held"} {
+		b.size(320, 740)
+		b.open(address)
+		b.see("1 waiting: " + waiter)
+		b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 320`)
+		b.accessible()
+	}
+	b.size(1280, 900)
+	b.offers(".actions button", "Take from holder")
+	b.click("Take from holder")
+	b.see("Take locks/held from host-a?", "The first waiter gets this lock", "host-a may keep acting until a renewal fails")
+	b.fill("reason", "its host hangs")
+	b.click("Take lock")
+	b.see("Lock held by "+waiter, "host-a lost the lease", "its host hangs")
+	b.showsNoJob()
+	b.open("failures")
+	b.see("No job is failing.")
+}
+
+func (s *site) registerLocks(t *testing.T, prefix string, count int) {
+	t.Helper()
+	var operations []registry.Operation
+	for i := range count {
+		operations = append(operations, operation.RegisterProcess{Registration: rules.LockRegistration(fmt.Sprintf("%s%06d", prefix, i), "")})
+		if len(operations) == registry.MaxBatchOperations || i == count-1 {
+			s.batch(t, operations)
+			operations = nil
+		}
+	}
+}
+
+func testLockPages(t *testing.T, s *site, b *browser) {
+	// One call ends before it has found the held lock.
+	s.registerLocks(t, "orders/", registry.MaxPageExamined+20)
+	s.holdLock(t, "orders/010019", "host-c")
+	b.open("")
+	b.shortcut("x")
+	b.see("100 locks on this page", "locks/free")
+	b.typeInto("[name=prefix]", "orders/"+kb.Enter)
+	b.see("orders/000099")
+	b.click("Next 100")
+	b.see("orders/000100", "orders/000199", "First page")
+	b.focus("[name=held]")
+	b.press(" ")
+	b.await("the count is told", `document.getElementById('spoken').textContent === '1 lock'`)
+	b.offers(".locks tbody th, .locks td.holder", "orders/010019,host-c")
+	b.typeInto("[name=prefix]", "none"+kb.Enter)
+	b.see("No locks")
+}
+
+// The leader takes any other read of a lease for that of a client that polls, and leaves a gap in the queue.
+func testLeaseReadsAskForViews(t *testing.T, s *site, b *browser) {
+	var reads atomic.Int32
+	proxy := proxyTo(s.Nodes[0].HTTPAddr())
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path.Base(r.URL.Path) == "GetProcessLease" {
+			reads.Add(1)
+			if accepted := r.Header.Get(wire.AcceptKey); !strings.Contains(accepted, string(wire.View)) {
+				t.Errorf("a read of the lease accepts only %q", accepted)
+			}
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	defer front.Close()
+	b.base = front.URL
+	b.open("process?id=locks/free")
+	b.open("locks")
+	if reads.Load() == 0 {
+		t.Error("no page has read a lease")
+	}
+}
+
+func testLocksOnAnOlderNode(t *testing.T, s *site, b *browser) {
+	s.front.answers.Store("ListLocks", answer(func(string) (int, any) {
+		return http.StatusNotFound, map[string]string{"code": "Unsupported", "message": "unknown method"}
+	}))
+	b.open("locks")
+	b.see("Locks need Holdfast 0.7.", "until all nodes are upgraded", "holdfast lease list")
+	b.open("process?id=locks/free")
+	b.see("Free lock")
+}
+
+func TestLocks_ObserverMayOnlyRead(t *testing.T) {
+	t.Parallel()
+	s := startTLSSite(t)
+	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
+	s.holdLock(t, "locks/leader", "host-a")
+	b := openBrowser(t, "https://"+s.Nodes[0].HTTPAddr())
+	b.logIn(s, "ben", registry.RoleObserver)
+	b.click("Locks")
+	b.click("locks/leader")
+	b.see("Lock held by host-a", "Waiters\nnone")
+	b.offers(".actions button", "")
+	b.fine()
+}
