@@ -70,6 +70,9 @@ func IsJob(r *registry.ProcessRegistration) bool {
 	return slices.ContainsFunc(r.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == EventStep })
 }
 
+// SlotPrefix returns how the IDs of a semaphore's slots begin.
+func SlotPrefix(name string) string { return name + slotInfix }
+
 // LockIDs returns the IDs of a semaphore's slots, or only the name if slots is 0.
 func LockIDs(name string, slots uint32) []string {
 	if slots == 0 {
@@ -77,7 +80,7 @@ func LockIDs(name string, slots uint32) []string {
 	}
 	ids := make([]string, slots)
 	for slot := range ids {
-		ids[slot] = name + slotInfix + strconv.Itoa(slot)
+		ids[slot] = SlotPrefix(name) + strconv.Itoa(slot)
 	}
 	return ids
 }
