@@ -56,7 +56,7 @@ func registryTypes() []reflect.Type {
 		}
 	}
 	// Newer calls are looked up by name, because a test also builds this tool in the last release.
-	for _, name := range []string{"PauseSchedule", "GetBulk", "ListLimits", "ListQuestions"} {
+	for _, name := range []string{"PauseSchedule", "GetBulk", "ListLimits", "ListQuestions", "AcquireLock", "AwaitLockChanges"} {
 		if method, ok := reflect.TypeFor[*client.Client]().MethodByName(name); ok {
 			add(method.Type.Out(0))
 		}
