@@ -181,13 +181,14 @@ func (s *simulation) testJobs(ctx context.Context, clients *sync.WaitGroup) {
 // testConsensus writes, reads and locks under one fault after another, until ctx is done.
 func (s *simulation) testConsensus(ctx context.Context, clients *sync.WaitGroup) {
 	writes := s.startWritesAndReads(ctx, clients)
-	s.startLockClients(ctx, clients)
+	checkLocks := s.startLockClients(ctx, clients)
 	faults := s.selectedFaults()
 	for ctx.Err() == nil {
 		s.inject(s.awaitRecovery("a pause"), choose(s.random, faults...))
 	}
 	clients.Wait()
 	writes.checkAll()
+	checkLocks()
 }
 
 // reportProgress also saves what a report needs after a panic.

@@ -55,7 +55,11 @@ var jobSituations = [][2]string{
 var consensusSituations = [][2]string{
 	{"checked-write", "acknowledged writes that later reads had to see"},
 	{"checked-read", "reads that saw the last acknowledged write"},
-	{"lock", "grants of a lock"},
+	{"lock", "grants of a lock or a slot"},
+	{"lock-slot", "grants of a slot"},
+	{"lock-canceled", "waits for a lock that were canceled"},
+	{"lock-deleted", "grants of a temporary lock after its deletion"},
+	{"lock-observed", "changes of a holder that an observer saw"},
 	{"crash-in-write", "crashes just before or after a write to a store"},
 	{"stall-in-write", "stalls just before or after a write to a store"},
 	{"delayed-message", "Raft messages that a swarm delayed"},
