@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
+	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
@@ -132,6 +133,14 @@ func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err
 	}
 	if f.Upgrades() {
 		if err := f.buildVersions(cmd.Context(), dir); err != nil {
+			return err
+		}
+	}
+	if f.UsesOldClient() {
+		f.OldClient, err = worker.BuildOldClient(cmd.Context(), dir)
+		if errors.Is(err, release.ErrNoHistory) {
+			fmt.Fprintf(f.Progress, "skipping the old client: %v\n", err)
+		} else if err != nil {
 			return err
 		}
 	}

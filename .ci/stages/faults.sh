@@ -30,7 +30,8 @@ stage-faults() {
 			--require lease-renewed,lease-paused,wide-cancel,cleanup-child,stale-spawn,tree-continued,rate-full,reservation,serial-kept,unique-running,merged-repeat,step-waited,step-cut-off,budget-exhausted,budget-raised,once-unknown
 		;;
 	locks)
-		inject --workload locks --time 15s --nemesis kill,pause,partition --require lease-shared,release-repeated
+		inject --workload locks --time 30s --nemesis kill,pause,partition \
+			--require lease-shared,release-repeated,waiter-paused,wait-canceled,lock-deleted,old-client-turn
 		;;
 	moved-nodes) inject --workload locks --time 25s --nemesis move,replace ;;
 	conversations)

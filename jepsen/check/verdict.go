@@ -141,6 +141,15 @@ const (
 	HoldersKeepLeases Sentence = "a holder keeps its lease while all nodes are replaced, one after another"
 )
 
+// The checked guarantees of queues for locks, slots and temporary locks.
+const (
+	WaitersKeepOrder Sentence = "while one leader lasts, a waiter that is in the queue and keeps calling is not overtaken by one that began later"
+	// Covers G6.
+	SlotsLimitHolders Sentence = "a semaphore has no more holders than slots, and each holder learns the number of its slot"
+	// Covers G3.
+	TokensOutliveLocks Sentence = "the fencing tokens of a temporary lock still grow after its deletion"
+)
+
 // The checked guarantees of trees.
 const (
 	// Covers G15.
@@ -381,6 +390,9 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"holders", each, checkHolders},
 		{"trust", v, checkTrust},
 		{"counter", v, checkCounter},
+		{"lock order", v, checkLockOrder},
+		{"slots", v, checkSlots},
+		{"deleted locks", v, checkDeletedLocks},
 		{"queue", v, checkQueue},
 		{"workers", v, checkWorkers},
 		{"limits", v, checkLimits},

@@ -33,6 +33,8 @@ func everything() *history.History {
 	h.Snapshots = []history.Snapshot{{Bytes: largeBytes, FromNs: 5, ToNs: 25}}
 	h.FullLogs = []history.FullLog{{Node: "n1"}}
 	h.Holds = []history.Hold{{Worker: "w", BeganNs: 10, HeldNs: 20, LookedNs: 50, Renewals: 1}, {Use: history.Shared}, {Use: history.AfterFailedRelease}}
+	h.Holds = append(h.Holds, history.Hold{Process: "p", Token: 1, Use: history.Polled, BeganNs: 15}, history.Hold{Process: "p", Token: 2, MissingNs: 20, BeganNs: 30})
+	h.Waits = []history.Wait{{Process: "p", Worker: "w", QueuedNs: 10, SteadyNs: 20, EndedNs: 50, Canceled: true}}
 	h.Lives = []history.Life{{Worker: "w", PausedNs: 21, ResumedNs: 49}}
 	h.Fills = []history.Fill{{FullNs: 10, FreeingNs: 50}}
 	h.Attempts = []history.Attempt{
@@ -138,8 +140,11 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"the leader was killed", func(h *history.History) { h.Ops[2].Error = "connection reset" }, "leader-deposed"},
 		{"no renewal was answered", func(h *history.History) { h.Holds[0].Renewals = 0 }, "lease-renewed"},
 		{"the hold ended before the pause", func(h *history.History) { h.Holds[0].LookedNs = 20 }, "lease-paused"},
-		{"the worker was never paused", func(h *history.History) { h.Lives[0] = history.Life{Worker: "w"} }, "lease-paused"},
-		{"another worker was paused", func(h *history.History) { h.Lives[0].Worker = "x" }, "lease-paused"},
+		{"the worker was never paused", func(h *history.History) { h.Lives[0] = history.Life{Worker: "w"} }, "lease-paused waiter-paused"},
+		{"another worker was paused", func(h *history.History) { h.Lives[0].Worker = "x" }, "lease-paused waiter-paused"},
+		{"the waiter had no place", func(h *history.History) { h.Waits[0].QueuedNs = 0 }, "waiter-paused wait-canceled old-client-turn"},
+		{"the waiter may have left before the old client's turn", func(h *history.History) { h.Waits[0].SteadyNs = 12 }, "old-client-turn"},
+		{"the lock was missing only before its first holder", func(h *history.History) { h.Holds[4].MissingNs = 5 }, "lock-deleted"},
 		{"the attempt began below the quota", func(h *history.History) { h.Fills[0].FullNs = 25 }, "headroom-used"},
 		{"the attempt had no step", func(h *history.History) { h.Attempts[0].Runs = nil }, "headroom-used"},
 		{"the result was never stored", func(h *history.History) { h.Attempts[1].Rejected.Stored = false }, "result-waited"},

@@ -28,6 +28,7 @@ const (
 	typeLimit     = "limit"
 	typeBulk      = "bulk"
 	typeHold      = "hold"
+	typeWait      = "wait"
 	typeFill      = "fill"
 	typeForest    = "forest"
 	typeLeader    = "leader"
@@ -73,6 +74,7 @@ type line struct {
 	Life    *Life    `json:"life,omitempty"`
 	Job     *Job     `json:"job,omitempty"`
 	Hold    *Hold    `json:"hold,omitempty"`
+	Wait    *Wait    `json:"wait,omitempty"`
 	// Taken from the nodes' logs and data directories.
 	Leader   *Leader   `json:"leader,omitempty"`
 	Snapshot *Snapshot `json:"snapshot,omitempty"`

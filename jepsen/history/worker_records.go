@@ -138,6 +138,10 @@ type Hold struct {
 	// or 0 if none was acknowledged.
 	Read  uint64 `json:"read,omitempty"`
 	Wrote uint64 `json:"wrote,omitempty"`
+	// Slot is the number that the handle of a semaphore reports.
+	Slot int `json:"slot,omitempty"`
+	// MissingNs is the start of a read that did not find the lock, before the worker took it.
+	MissingNs int64 `json:"missing_ns,omitempty"`
 }
 
 // Use is the role of a handle in the locks workload.
@@ -147,6 +151,9 @@ type Use string
 const (
 	// Locked is a handle from client.Lock.
 	Locked Use = "locked"
+	// InSlot is one for the semaphore, and Polled one of the old client, which does not queue.
+	InSlot Use = "in slot"
+	Polled Use = "polled"
 	// Shared is a handle whose lease was released through another handle.
 	Shared Use = "shared"
 	// AfterFailedRelease is a handle that its owner claimed after a release had failed.
@@ -264,6 +271,7 @@ type Job struct {
 type Work struct {
 	Attempts []Attempt
 	Holds    []Hold
+	Waits    []Wait
 	Clicks   []Click
 	Pauses   []Pause
 	Lives    []Life
@@ -319,6 +327,8 @@ func (w *Work) add(l *line) error {
 		w.Attempts = append(w.Attempts, *l.Attempt)
 	case l.Type == typeHold && l.Hold != nil:
 		w.Holds = append(w.Holds, *l.Hold)
+	case l.Type == typeWait && l.Wait != nil:
+		w.Waits = append(w.Waits, *l.Wait)
 	case l.Type == typeClick && l.Click != nil:
 		w.Clicks = append(w.Clicks, *l.Click)
 	case l.Type == typePause && l.Pause != nil:

@@ -33,7 +33,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "clock_back", Breaks: "an entry with an earlier timestamp moves the clock back",
-			Edits: []variant.Edit{{File: "fsm/apply.go", Old: `if stampMs <= s.ClockMs {`, New: `if stampMs <= s.ClockMs { s.ClockMs = stampMs`}},
+			Edits: []variant.Edit{{File: "fsm/apply.go", Old: `s.ClockMs = max(s.ClockMs, stampMs)`, New: `s.ClockMs = stampMs`}},
 			Run:   Run{"mixed", "clock", 10 * time.Second, []check.Sentence{check.ClocksGrow, check.RealTimeOrder}},
 		},
 		{
@@ -300,5 +300,5 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},
-	}, slices.Concat(ofTrees(), ofKeys(), ofStepLimits(), ofSDKs(), ofBank(), ofConversations(), ofFailureHandlers())...)
+	}, slices.Concat(ofLocks(), ofTrees(), ofKeys(), ofStepLimits(), ofSDKs(), ofBank(), ofConversations(), ofFailureHandlers())...)
 }

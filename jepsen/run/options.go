@@ -42,6 +42,8 @@ type Options struct {
 	Programs []nemesis.Program `json:"programs,omitempty"`
 	// Worker is a program with WorkerCommand, TellerCommand, ListenerCommand and WorkflowsCommand, by default this one.
 	Worker string `json:"worker,omitempty"`
+	// OldClient is a build of the old client of the locks workload. It is optional, and needs UsesOldClient.
+	OldClient string `json:"old_client,omitempty"`
 	// Dir takes everything that the run leaves behind. It must be empty.
 	Dir string `json:"dir"`
 	// Nodes is how many nodes there are at first, Clients how many clients work.
@@ -128,6 +130,14 @@ func (o Options) fills() bool {
 func (o Options) Upgrades() bool {
 	chosen, _ := nemesis.ByNames(o.Nemeses)
 	return slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades })
+}
+
+// UsesOldClient reports whether a client of 0.6.0 can take part. It neither resolves the harness's names
+// nor follows replaced nodes.
+func (o Options) UsesOldClient() bool {
+	w, _ := workload.ByName(o.Workload) // Check tells about errors
+	chosen, _ := nemesis.ByNames(o.Nemeses)
+	return w.Locks && !slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.MovesNodes || n.ReplacesNodes })
 }
 
 // Release returns the release with which the upgrades begin.

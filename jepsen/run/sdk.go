@@ -83,6 +83,7 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		locks.OldClient = r.OldClient
 		r.sdks = locks
 	case r.workload.SDKs:
 		load, err := sdkload.New(ctx, options)

@@ -2,6 +2,8 @@ package worker
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -34,8 +36,8 @@ func (w *worker) useLocks(ctx context.Context) {
 		w.repeatRelease(ctx, process, owner)
 	}
 	var all sync.WaitGroup
-	// Two goroutines count, because Lock must also exclude those of one program.
-	for _, turn := range []func(context.Context){w.increment, w.increment, reuse} {
+	// Several goroutines count, to keep the queue busy, and because Lock must also exclude those of one program.
+	for _, turn := range []func(context.Context){w.increment, w.increment, w.increment, w.increment, reuse, w.holdSlot, w.holdSlot, w.lockDeleted} {
 		all.Go(func() {
 			for ctx.Err() == nil {
 				turn(ctx)
@@ -48,7 +50,7 @@ func (w *worker) useLocks(ctx context.Context) {
 
 // increment reads the counter and then writes it, under the lock.
 func (w *worker) increment(ctx context.Context) {
-	lease, err := client.Lock(ctx, w.client, Counter, LeaseTTL)
+	lease, err := w.lockInOrder(ctx, Counter)
 	if err != nil {
 		return
 	}
@@ -66,6 +68,46 @@ func (w *worker) increment(ctx context.Context) {
 	if result, err := lease.AppendEvent(ctx, registry.ProcessEventAppendRequest{EventType: Increment, Payload: registry.JSON("{}")}); err == nil {
 		seen.Wrote = result.Event.Sequence
 	}
+}
+
+// holdSlot holds a slot for a moment. The slots are temporary, so that some temporary locks are in use
+// for longer than a free one lasts.
+func (w *worker) holdSlot(ctx context.Context) {
+	lease, err := client.Lock(ctx, w.client, history.Semaphore, LeaseTTL, client.WithSlots(history.SemaphoreSlots), client.WithTemporary())
+	if err != nil {
+		return
+	}
+	defer lease.Release(ctx)
+	seen := w.observe(lease, history.InSlot)
+	w.rest(ctx, 150*time.Millisecond)
+	w.look(lease, seen)
+}
+
+// temporaryLocks is the number of names for lockDeleted.
+const temporaryLocks = 4
+
+// lockDeleted lets two goroutines race to create a temporary lock. It leaves a lock alone if that exists,
+// so that the cluster deletes it.
+func (w *worker) lockDeleted(ctx context.Context) {
+	name, missingNs := fmt.Sprint("temporary-", 1+w.draw(temporaryLocks)), w.nowNs()
+	if _, err := w.client.GetProcess(ctx, name); !errors.Is(err, registry.ErrNotFound) {
+		return
+	}
+	var both sync.WaitGroup
+	for range 2 {
+		both.Go(func() {
+			lease, err := client.Lock(ctx, w.client, name, LeaseTTL, client.WithTemporary())
+			if err != nil {
+				return
+			}
+			defer lease.Release(ctx)
+			seen := w.observe(lease, history.Locked)
+			seen.MissingNs = missingNs
+			w.rest(ctx, 30*time.Millisecond)
+			w.look(lease, seen)
+		})
+	}
+	both.Wait()
 }
 
 // shareLease claims twice, and releases the lease through one of the handles.
@@ -126,7 +168,7 @@ func (w *worker) challenge(ctx context.Context, lease *client.Lease, use history
 
 // observe starts to report a handle.
 func (w *worker) observe(lease *client.Lease, use history.Use) *history.Hold {
-	seen := &history.Hold{Process: lease.Lease().ProcessID, Worker: w.Name, Token: lease.Fence().FencingToken, Use: use, BeganNs: w.nowNs()}
+	seen := &history.Hold{Process: lease.Lease().ProcessID, Worker: w.Name, Token: lease.Fence().FencingToken, Use: use, Slot: lease.Slot(), BeganNs: w.nowNs()}
 	w.look(lease, seen)
 	return seen
 }

@@ -77,6 +77,7 @@ type worker struct {
 type Message struct {
 	Attempt     *history.Attempt      `json:"attempt,omitempty"`
 	Hold        *history.Hold         `json:"hold,omitempty"`
+	Wait        *history.Wait         `json:"wait,omitempty"`
 	TreeAttempt *history.TreeAttempt  `json:"tree_attempt,omitempty"`
 	Call        *history.ProviderCall `json:"call,omitempty"`
 	Denial      *history.Denial       `json:"denial,omitempty"`
@@ -95,7 +96,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
 	ctx, shutdown := newShutdown(ctx)
 	defer shutdown.stop()
-	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease, w.notePermitRequests, shutdown.interruptClaim))}
+	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease, w.notePermitRequests, w.noteLockRequests, shutdown.interruptClaim))}
 	if w.CA != "" {
 		options = append(options, client.WithTLS(client.TLSFiles{CA: w.CA}), client.WithToken(w.Token))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"syscall"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -13,9 +14,12 @@ import (
 
 // Locks is the locks workload: [Workers] that use lease handles instead of running jobs.
 type Locks struct {
+	// OldClient, if it is set before Start, is a binary that contends for the counter by polling.
+	OldClient string
+
 	workers  *Workers
 	running  sync.WaitGroup
-	failures [workerCount]error
+	failures [workerCount + 1]error
 }
 
 // NewLocks registers the counter. program and options are as for [NewWorkers], and currentAddrs
@@ -37,6 +41,20 @@ func (l *Locks) Start(load context.Context) {
 	for i := range workerCount {
 		l.running.Go(func() { l.failures[i] = l.workers.runSlot(load, i) })
 	}
+	if l.OldClient != "" {
+		l.running.Go(func() { l.failures[workerCount] = l.runOldClient(load) })
+	}
+}
+
+// runOldClient neither kills nor pauses the client, which gets a turn only every few seconds.
+func (l *Locks) runOldClient(load context.Context) error {
+	old := NewWorkers(l.workers.recorder, nil, nil, nil, []string{l.OldClient}, l.workers.options)
+	p, err := old.start("old-client", 0)
+	if err != nil {
+		return err
+	}
+	<-load.Done()
+	return p.end(syscall.SIGTERM)
 }
 
 // Finish waits for the workers to exit.

@@ -125,22 +125,27 @@ func (ws *Workers) Run(load context.Context) error {
 // runSlot runs one worker after another until the load ends.
 func (ws *Workers) runSlot(load context.Context, slot int) (err error) {
 	for n := 0; load.Err() == nil && err == nil; n++ {
-		err = ws.live(load, fmt.Sprintf("worker%d.%d", slot+1, n), slot == 0 && n == 0)
+		err = ws.live(load, fmt.Sprintf("worker%d.%d", slot+1, n), slot == 0 && n == 0, slot == 0 && n == 1 && ws.options.Locks)
 		ws.rest(load, 0, time.Second)
 	}
 	return err
 }
 
-// live is the life of one worker, which is over early if the load ends. If paused is set, the
-// worker is paused while it holds a lease: by chance alone, many runs would have no such pause.
-func (ws *Workers) live(load context.Context, name string, paused bool) error {
+// live is the life of one worker, which is over early if the load ends. The worker is paused while
+// it holds a lease if asHolder is set, and while it is in the queue of a lock if asWaiter is: by chance
+// alone, many runs would have no such pause.
+func (ws *Workers) live(load context.Context, name string, asHolder, asWaiter bool) error {
 	p, err := ws.start(name, 6)
 	if err != nil {
 		return err
 	}
+	paused, cue := asHolder || asWaiter, p.holding
+	if asWaiter {
+		cue = p.queued
+	}
 	if paused {
 		select {
-		case <-p.holding:
+		case <-cue:
 		case <-p.told:
 		case <-load.Done():
 		}

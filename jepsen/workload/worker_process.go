@@ -28,10 +28,14 @@ type workerProcess struct {
 	treeAttempts map[handlerCall]history.TreeAttempt
 	holds        map[leaseHandle]history.Hold
 	told         chan struct{}
-	calls        map[providerCall]history.ProviderCall
-	denials      []history.Denial
+	// waits has them by their BeganNs.
+	waits   map[int64]history.Wait
+	calls   map[providerCall]history.ProviderCall
+	denials []history.Denial
 	// holding is closed when it has got the first lease that it keeps until expiry.
 	holding chan struct{}
+	// queued is closed when it has got its first place in the queue of a lock.
+	queued  chan struct{}
 	garbled error
 }
 
@@ -68,7 +72,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	p := &workerProcess{
 		Workers: ws, attempts: make(map[handlerCall]history.Attempt), treeAttempts: make(map[handlerCall]history.TreeAttempt),
 		holds: make(map[leaseHandle]history.Hold), told: make(chan struct{}), holding: make(chan struct{}),
-		calls: make(map[providerCall]history.ProviderCall),
+		calls: make(map[providerCall]history.ProviderCall), waits: make(map[int64]history.Wait), queued: make(chan struct{}),
 	}
 	p.command = exec.Command(ws.program[0], ws.program[1:]...)
 	p.command.Stdin, p.command.Stderr = bytes.NewReader(in), &p.stderr
@@ -90,6 +94,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 // listen reads the messages of the program.
 func (p *workerProcess) listen(out io.Reader) error {
 	noteHolding := sync.OnceFunc(func() { close(p.holding) })
+	noteQueued := sync.OnceFunc(func() { close(p.queued) })
 	for decoder := json.NewDecoder(out); ; {
 		var m worker.Message
 		if err := decoder.Decode(&m); err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -102,6 +107,13 @@ func (p *workerProcess) listen(out io.Reader) error {
 				noteHolding()
 			}
 			p.holds[leaseHandle{m.Hold.Token, m.Hold.BeganNs}] = *m.Hold
+			continue
+		}
+		if w := m.Wait; w != nil {
+			if w.Place > 0 {
+				noteQueued()
+			}
+			p.waits[w.BeganNs] = *w
 			continue
 		}
 		if a := m.TreeAttempt; a != nil {
@@ -150,6 +162,9 @@ func (p *workerProcess) end(signal syscall.Signal) error {
 	}
 	for _, h := range p.holds {
 		p.recorder.Hold(h)
+	}
+	for _, w := range p.waits {
+		p.recorder.Wait(w)
 	}
 	p.recorder.Metering(history.Metering{Calls: slices.Collect(maps.Values(p.calls)), Denials: p.denials})
 	return errors.Join(err, p.garbled)
