@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -27,6 +28,8 @@ const (
 type lockLoad struct {
 	*simulation
 	observer *client.Client
+	// hasFormat is set by the first temporary lock. Early faults can delay a new cluster's format.
+	hasFormat atomic.Bool
 
 	locksMu sync.Mutex
 	// latest has the grant with the highest fencing token so far, for each lock and slot.
@@ -76,19 +79,25 @@ func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, opti
 	holding, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(oneOf(rand.N(ttl), time.Hour, time.Hour, time.Hour), cancel)
-	before := l.latestToken(name)
+	before, hadFormat := l.latestToken(name), l.hasFormat.Load()
 	lease, err := client.Lock(holding, c, name, ttl, options...)
 	patience.Stop()
 	if err != nil {
-		if holding.Err() == nil {
-			l.violated("Lock gives up: %v", err)
-		} else if ctx.Err() == nil {
+		switch {
+		case ctx.Err() != nil:
+		case holding.Err() != nil:
 			l.count("lock-canceled")
+		case errors.Is(err, registry.ErrUnsupported) && name != permanentLock && !hadFormat:
+		default:
+			l.violated("Lock gives up: %v", err)
 		}
 		return
 	}
 	defer lease.Close()
 	l.count("lock")
+	if name != permanentLock {
+		l.hasFormat.Store(true)
+	}
 	if token := lease.Lease().FencingToken; token <= before {
 		l.violated("the fencing tokens of %s go back: %d after %d", name, token, before)
 	}

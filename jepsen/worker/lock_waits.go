@@ -27,6 +27,8 @@ type waitLog struct {
 	history.Wait
 	// granted is set by the first grant. Lock may discard that as too late, and then queues anew.
 	granted bool
+	// pause precedes each request but the first. Otherwise a turn would rarely come between two requests.
+	pause time.Duration
 }
 
 type waitLogKey struct{}
@@ -43,7 +45,9 @@ func (w *worker) lockInOrder(ctx context.Context, name string) (*client.Lease, e
 		// A limit of zero would be a plain claim, which need not keep the order.
 		options = append(options, client.WithMaxWait(shortRequest+patience))
 	case 2:
-		options = nil
+		options = nil // the default, with requests that are too long for the check
+	case 3, 4:
+		log.pause = shortRequest
 	}
 	lease, err := client.Lock(waiting, w.client, name, LeaseTTL, options...)
 	log.EndedNs, log.Canceled = w.nowNs(), err != nil && ctx.Err() == nil
@@ -62,6 +66,9 @@ func (w *worker) noteLockRequests(ctx context.Context, method string, request, r
 	acquire, acquires := response.(*pb.AcquireLockResponse)
 	if !logged || !acquires || log.granted {
 		return invoke(ctx, method, request, response, conn, options...)
+	}
+	if log.Place > 0 {
+		time.Sleep(log.pause)
 	}
 	var trailer metadata.MD
 	sentNs := w.nowNs()

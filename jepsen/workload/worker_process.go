@@ -28,7 +28,7 @@ type workerProcess struct {
 	treeAttempts map[handlerCall]history.TreeAttempt
 	holds        map[leaseHandle]history.Hold
 	told         chan struct{}
-	// waits has them by their BeganNs.
+	// waits is keyed by BeganNs.
 	waits   map[int64]history.Wait
 	calls   map[providerCall]history.ProviderCall
 	denials []history.Denial
