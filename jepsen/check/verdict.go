@@ -143,6 +143,7 @@ const (
 
 // The checked guarantees of queues for locks, slots and temporary locks.
 const (
+	// Covers G26.
 	WaitersKeepOrder Sentence = "while one leader lasts, a waiter that is in the queue and keeps calling is not overtaken by one that began later"
 	// Covers G6.
 	SlotsLimitHolders Sentence = "a semaphore has no more holders than slots, and each holder learns the number of its slot"

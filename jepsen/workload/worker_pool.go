@@ -151,6 +151,8 @@ func (ws *Workers) live(load context.Context, name string, asHolder, asWaiter bo
 		}
 	} else if ws.Quota > 0 {
 		ws.rest(load, time.Second, 9*time.Second) // long enough to see a result wait and be stored
+	} else if ws.options.Locks {
+		ws.rest(load, time.Second, 7*time.Second) // each kill or pause can block a lock for its TTL
 	} else {
 		ws.rest(load, 300*time.Millisecond, 3*time.Second)
 	}
