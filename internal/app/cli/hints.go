@@ -67,6 +67,9 @@ func (a *app) hint(err error) string {
 	case registry.CodeFenced:
 		return "nothing was changed; to see the current lease holder: " + call("lease get "+process)
 	case registry.CodeLeaseExpired:
+		if a.running != nil && a.running.Name() == "hold" { // a claim would block the lock, and run nothing
+			return "to see who holds it now: " + call("lease get "+process)
+		}
 		return "to claim it again if it is free: " + call("lease claim --owner OWNER --ttl 30s "+process)
 	case registry.CodeNoLeader:
 		next := "nothing was changed. Tried: " + strings.Join(a.conn.Addrs, ", ") + "."

@@ -38,11 +38,13 @@ func TestLeaseRelease_ForceNamesTheEvictedHolder(t *testing.T) {
 	d.sees("lease release --force --output json "+lockName, `"evicted":{"owner_id":"host-b","expires_at_epoch_ms":`)
 }
 
-func TestLeaseRelease_ForceNamesTheSlotsOfASemaphore(t *testing.T) {
+func TestSemaphore_CommandsNameItsSlots(t *testing.T) {
 	d := newDesk(t)
 	_, err := d.AcquireLock(t.Context(), registry.LockRequest{Name: "gpus", Owner: single("host-a"), TTLMs: 30_000, Register: true, Slots: 2})
-	if got := d.run("lease", "release", "--force", "gpus"); err != nil || got.code != cmdline.ExitOK || !strings.Contains(got.stderr, `"gpus/slot-0"`) {
-		t.Errorf("%+v, %v", got, err)
+	for _, command := range []string{"lease release --force gpus", "lock list gpus"} {
+		if got := d.run(strings.Fields(command)...); err != nil || got.code != cmdline.ExitOK || !strings.Contains(got.stderr, `"gpus/slot-0"`) {
+			t.Errorf("%s: %+v, %v", command, got, err)
+		}
 	}
 }
 

@@ -41,6 +41,7 @@ func TestLocks(t *testing.T) {
 		{"a lock is no job", testLockIsNoJob},
 		{"a lock is taken from its holder", testLockEviction},
 		{"filter and pages", testLockPages},
+		{"a handover is shown in its order", testLockHandover},
 		{"a lease is read with a view", testLeaseReadsAskForViews},
 		{"an older node", testLocksOnAnOlderNode},
 	} {
@@ -147,6 +148,24 @@ func testLockEviction(t *testing.T, s *site, b *browser) {
 	b.showsNoJob()
 	b.open("failures")
 	b.see("No job is failing.")
+}
+
+func testLockHandover(t *testing.T, s *site, b *browser) {
+	const name = "handover"
+	s.holdLock(t, name, "ann")
+	lease, err := s.GetProcessLease(t.Context(), name)
+	check(t, err)
+	s.batch(t, []registry.Operation{
+		operation.CompleteProcessLease{Completion: registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: lease.LeaseToken}},
+		operation.ClaimProcessLease{ProcessID: name, Owner: client.LocalOwner("bob"), TTLMs: 3_600_000},
+	})
+	b.open("process?id=" + name)
+	b.see("ann released the lease", "bob acquired the lease")
+	text := evaluate[string](b, `document.querySelector('main').innerText`)
+	first, release, second := strings.Index(text, "ann acquired"), strings.Index(text, "ann released"), strings.Index(text, "bob acquired")
+	if (first < release) != (release < second) {
+		t.Errorf("the release is not between the two grants:\n%s", text)
+	}
 }
 
 func (s *site) registerLocks(t *testing.T, prefix string, count int) {

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -244,15 +243,6 @@ the reason with --failure; it is stored with the process.`,
 		})
 	})
 	return cmd
-}
-
-// noticeSlots tells an operator who has named a semaphore that its slots are separate locks.
-func (g *group) noticeSlots(ctx context.Context, s remote.Server, name string) {
-	filter := registry.LockFilter{Prefix: rules.SlotPrefix(name), Held: true}
-	page, _ := s.ListLocks(ctx, filter, registry.PageRequest{Size: 1}) // an older node has no semaphores
-	if len(page.Items) > 0 {
-		g.term.Notice("%q has no lease, but its slots do: release each by its name, such as %q", name, page.Items[0].Name)
-	}
 }
 
 func (g *group) leaseGet() *cobra.Command {

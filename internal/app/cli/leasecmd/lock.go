@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -54,6 +55,18 @@ func listLocks(ctx context.Context, s remote.Server, filter registry.LockFilter,
 	return page, err
 }
 
+// noticeSlots tells a user who has named a semaphore that its slots are separate locks. name may be empty.
+func (g *group) noticeSlots(ctx context.Context, s remote.Server, name string) {
+	if name == "" {
+		return
+	}
+	prefix := rules.SlotPrefix(name)
+	page, _ := s.ListLocks(ctx, registry.LockFilter{Prefix: prefix}, registry.PageRequest{Size: 1}) // an older node has no semaphores
+	if len(page.Items) > 0 {
+		g.term.Notice("the semaphore %q has a lock for each slot, such as %q; to list them: %s lock list --prefix %s", name, page.Items[0].Name, g.term.Program, rules.ShellWord(prefix))
+	}
+}
+
 func (g *group) lockList() *cobra.Command {
 	var filter registry.LockFilter
 	cmd := &cobra.Command{
@@ -77,6 +90,9 @@ whole semaphore. Any other externally owned process is listed once it has had a 
 			page.Size = registry.MaxPageSize
 			return listLocks(ctx, s, filter, page)
 		})
+		if err == nil && len(locks) == 0 {
+			g.noticeSlots(ctx, s, filter.Name)
+		}
 		return g.term.EmitResult(locks, err, func(t *ui.Table) {
 			t.Header(len(locks), "no locks match", "NAME", "STATE", "HOLDER", "FENCING TOKEN", "SINCE", "WAITERS")
 			for i := range locks {
@@ -120,7 +136,11 @@ it leads. The command runs until it is interrupted: --timeout limits only its fi
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		// An observer outlasts any outage, so it would never report a wrong address.
 		_, err := remote.Get(g.conn, cmd, func(s remote.Server, ctx context.Context) (registry.Page[registry.LockStatus], error) {
-			return listLocks(ctx, s, filter, registry.PageRequest{Size: 1})
+			page, err := listLocks(ctx, s, filter, registry.PageRequest{Size: 1})
+			if err == nil {
+				g.noticeSlots(ctx, s, filter.Name)
+			}
+			return page, err
 		})
 		if err == nil {
 			err = g.conn.WithClient(func(s remote.Server) error { return g.followLocks(cmd.Context(), s, filter) },

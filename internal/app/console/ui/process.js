@@ -216,7 +216,9 @@ function timeline({ record, lease, history, wakes, children }, start, end) {
   }
   // What happened in the same millisecond stays in the order above, but for the end
   // of a lease.
-  moments.sort((a, b) => a.at - b.at || (a.ends ?? false) - (b.ends ?? false))
+  // A handover ends one lease and begins the next at the same time, and those two keep their order.
+  const isLast = (moment) => Boolean(moment.ends) && !moments.some((other) => other.takes && other.at === moment.at)
+  moments.sort((a, b) => a.at - b.at || isLast(a) - isLast(b))
   const ended = moments.findLastIndex((moment) => moment.mark?.startsWith('end'))
   const rows = []
   let held = false
