@@ -292,7 +292,7 @@ func (c *clientConn) Read(p []byte) (int, error) {
 			c.in.follow(p[:n])
 		}
 	}
-	canceledCalls, intrusive := c.canceledCalls, c.intrusive
+	canceledCalls, intrusive := c.locks.charged(c.canceledCalls), c.intrusive
 	c.canceledCalls = 0
 	c.mu.Unlock()
 	if intrusive {

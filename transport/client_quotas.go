@@ -113,6 +113,12 @@ func (q *quota) judge(caller string) *registry.Error {
 	return q.exceeded(caller, 0)
 }
 
+func (q *quota) hasRoom(caller string, n int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.exceeded(caller, n) == nil
+}
+
 func (q *quota) full() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -18,6 +18,8 @@ const (
 	observerRetryMs = 1000
 	// crowdedFor is how long after a denied wait its client may be redialing.
 	crowdedFor = 5 * time.Second
+	// responseSent is when a response has usually left the node. A client that misses it calls again.
+	responseSent = 20 * time.Millisecond
 )
 
 // lockWaits limits the calls that wait for locks or observe them to half of the calls and connections,
@@ -29,35 +31,23 @@ type lockWaits struct {
 	crowdedUntil atomic.Int64
 }
 
-// connLocks says how a connection is used for locks. Times are relative to started.
+// connLocks says how a connection is used for locks.
 type connLocks struct {
 	// waits counts the waiting calls. The mutex of [lockWaits] guards it.
 	waits int
-	// delayedUntil is set when a wait is denied, and holdsUntil when a lease is acquired or renewed.
+	// delayedUntil is set when a wait is denied, and holdsUntil from a grant or a renewal until a release.
+	// Both are relative to started.
 	delayedUntil, holdsUntil atomic.Int64
+	// freeCancels has one for each wait that has not returned by itself. A client that cancels thousands
+	// of waits is no rapid reset, and pausing its connection would delay its renewals.
+	freeCancels atomic.Int64
 }
 
-// evictionRank is idleSince, except while waiters crowd the node. The connections of delayed waiters
-// then go first, and those of holders stay, although they are idle between two renewals.
-func (c *clientConn) evictionRank() int64 {
-	since, now := c.idleSince.Load(), int64(time.Since(started))
-	switch {
-	case since == busy || now >= c.owner.lockWaits.crowdedUntil.Load():
-		return since
-	case now < c.locks.holdsUntil.Load():
-		return busy
-	case now < c.locks.delayedUntil.Load():
-		return math.MinInt64
-	}
-	return since
-}
-
-// noteLease records that the connection's client needs it to renew a lease. c may be nil.
-func (c *clientConn) noteLease(ttlMs uint64) {
-	if c != nil {
-		ttl := time.Duration(min(ttlMs, registry.MaxLeaseTTLMs)) * time.Millisecond
-		c.locks.holdsUntil.Store(max(c.locks.holdsUntil.Load(), int64(time.Since(started)+ttl)))
-	}
+// charged returns how many of these canceled calls count toward the rate limit.
+func (l *connLocks) charged(canceled int) int {
+	free := min(int64(canceled), max(0, l.freeCancels.Load()))
+	l.freeCancels.Add(-free)
+	return canceled - int(free)
 }
 
 func newLockWaits(limits Limits) lockWaits {
@@ -90,51 +80,93 @@ func (w *lockWaits) end(conn *clientConn) {
 	}
 }
 
-// beginLockWait returns why a call may not wait, or else a function that ends the wait. c may be nil.
-func (c *clientConn) beginLockWait(request any) (end func(), denied *registry.Error) {
-	if c == nil || !waits(request) {
+// beginLockWait returns why a call may not wait, and a function to call when the call ends.
+func beginLockWait(ctx context.Context, request any) (end func(), denied *registry.Error) {
+	conn := connOfCall(ctx)
+	if conn == nil || !waits(request) {
 		return func() {}, nil
 	}
-	all := &c.owner.lockWaits
-	if denied = all.begin(c); denied == nil {
-		return func() { all.end(c) }, nil
+	all := &conn.owner.lockWaits
+	if denied = all.begin(conn); denied != nil {
+		until := int64(time.Since(started) + crowdedFor)
+		all.crowdedUntil.Store(until)
+		conn.locks.delayedUntil.Store(until)
+		return func() { time.AfterFunc(responseSent, conn.makeRoom) }, denied
 	}
-	until := int64(time.Since(started) + crowdedFor)
-	all.crowdedUntil.Store(until)
-	c.locks.delayedUntil.Store(until)
-	return func() {}, denied
+	conn.locks.freeCancels.Add(1)
+	return func() {
+		all.end(conn)
+		if ctx.Err() == nil {
+			conn.locks.freeCancels.Add(-1)
+		}
+	}, nil
+}
+
+// makeRoom closes the idle connection of a delayed waiter if connections are scarce, so that a holder
+// which has to reconnect finds room.
+func (c *clientConn) makeRoom() {
+	number := c.owner.number
+	if c.evictionRank() != busy && !number.hasRoom(c.caller, number.limit/4) {
+		c.cut()
+	}
+}
+
+// evictionRank is idleSince, except while waiters crowd the node. The connections of delayed waiters
+// then go first, and those of holders stay, although they are idle between two renewals.
+func (c *clientConn) evictionRank() int64 {
+	since, now := c.idleSince.Load(), int64(time.Since(started))
+	switch {
+	case since == busy || now >= c.owner.lockWaits.crowdedUntil.Load():
+		return since
+	case now < c.locks.holdsUntil.Load():
+		return busy
+	case now < c.locks.delayedUntil.Load():
+		return math.MinInt64
+	}
+	return since
+}
+
+// holdsFor records how long the connection's client holds a lease. c may be nil.
+func (c *clientConn) holdsFor(ttlMs uint64) {
+	if c != nil {
+		c.locks.holdsUntil.Store(int64(time.Since(started) + time.Duration(ttlMs)*time.Millisecond))
+	}
 }
 
 // limitLockWaits is the interceptor. It runs on the node that has the client's connection, before a call
 // is forwarded. Beyond the limit, a call gets only what is there at once.
-func limitLockWaits(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func limitLockWaits(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (answer any, err error) {
 	switch request := request.(type) {
-	case *pb.RenewProcessLeaseRequest:
-		connOfCall(ctx).noteLease(request.GetTtlMs())
 	case *pb.AcquireLockRequest:
 		return limitWaiter(ctx, request, handle)
 	case *pb.AwaitLockChangesRequest:
 		return limitObserver(ctx, request, handle)
+	case *pb.CompleteProcessLeaseRequest: // the next renewal of another lease marks the connection again
+		connOfCall(ctx).holdsFor(0)
+	case *pb.RenewProcessLeaseRequest:
+		if answer, err = handle(ctx, request); err == nil {
+			connOfCall(ctx).holdsFor(request.GetTtlMs())
+		}
+		return answer, err
 	}
 	return handle(ctx, request)
 }
 
 func limitWaiter(ctx context.Context, request *pb.AcquireLockRequest, handle grpc.UnaryHandler) (any, error) {
-	conn := connOfCall(ctx)
-	end, denied := conn.beginLockWait(request)
+	end, denied := beginLockWait(ctx, request)
 	defer end()
 	if denied != nil {
 		request.WaitMs = 0 // the leader then responds with a place and a delay
 	}
 	answer, err := handle(ctx, request)
 	if response, _ := answer.(*pb.AcquireLockResponse); response.GetOutcome().GetAcquired() != nil {
-		conn.noteLease(request.GetTtlMs())
+		connOfCall(ctx).holdsFor(request.GetTtlMs())
 	}
 	return answer, err
 }
 
 func limitObserver(ctx context.Context, request *pb.AwaitLockChangesRequest, handle grpc.UnaryHandler) (any, error) {
-	end, denied := connOfCall(ctx).beginLockWait(request)
+	end, denied := beginLockWait(ctx, request)
 	defer end()
 	if denied == nil {
 		return handle(ctx, request)

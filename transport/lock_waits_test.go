@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -23,7 +22,11 @@ type connFrom struct {
 func (c connFrom) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.host), Port: 1} }
 
 func TestLimitLockWaits(t *testing.T) {
-	all := newClients(Limits{Connections: 8, Calls: 16}, NewMetrics(), slog.New(slog.DiscardHandler))
+	// Each part has a node of its own, because a denied wait may close its connection later.
+	newNode := func() *clients {
+		return newClients(Limits{Connections: 8, Calls: 16}, NewMetrics(), slog.New(slog.DiscardHandler))
+	}
+	all := newNode()
 	connect := func(host string) *clientConn {
 		near, far := net.Pipe()
 		t.Cleanup(func() { far.Close() })
@@ -67,6 +70,8 @@ func TestLimitLockWaits(t *testing.T) {
 		}
 	}
 
+	all = newNode()
+	a1, a2, a3 = connect("10.0.0.1"), connect("10.0.0.1"), connect("10.0.0.1")
 	observeBeyondTheLimit := func() (err error) {
 		observe := func() any { return &pb.AwaitLockChangesRequest{WaitMs: 1} }
 		_ = call(a1, observe(), func() { _ = call(a2, observe(), func() { err = call(a3, observe(), func() {}) }) })
@@ -80,15 +85,29 @@ func TestLimitLockWaits(t *testing.T) {
 		t.Errorf("with a change, an observer got %v", err)
 	}
 
-	// a1 has been idle the longest, but holds a lease. a3 belongs to a delayed waiter.
-	_ = call(a1, &pb.RenewProcessLeaseRequest{TtlMs: 60_000}, func() {})
-	a1.idleSince.Store(int64(-2 * time.Hour))
-	a2.idleSince.Store(int64(-time.Hour))
+	// The host has three of its four connections, so that of its delayed observer makes room.
+	<-a3.done
+
+	all = newNode()
+	b1, b2 = connect("10.0.0.2"), connect("10.0.0.2")
+	// b1 has been idle the longest, but holds a lease until it releases that.
+	_ = call(b1, &pb.RenewProcessLeaseRequest{TtlMs: 3_600_000}, func() {})
+	b1.idleSince.Store(int64(-time.Hour))
 	all.lockWaits.crowdedUntil.Store(math.MaxInt64)
-	for _, want := range [][]bool{{false, false, true}, {false, true, true}, {false, true, true}} {
-		all.closeIdle("10.0.0.1")
-		if got := []bool{a1.closed, a2.closed, a3.closed}; !slices.Equal(got, want) {
-			t.Errorf("closed are %v, want %v", got, want)
-		}
+	b2.locks.delayedUntil.Store(math.MaxInt64)
+	if !all.closeIdle("10.0.0.2") || !b2.closed || all.closeIdle("10.0.0.2") {
+		t.Error("the holder's connection was closed, or the delayed waiter's was not")
+	}
+	_ = call(b1, &pb.CompleteProcessLeaseRequest{}, func() {})
+	if !all.closeIdle("10.0.0.2") {
+		t.Error("the connection is still kept after the release")
+	}
+
+	canceled, cancel := context.WithCancel(peer.NewContext(t.Context(), &peer.Peer{Addr: c1.RemoteAddr()}))
+	end, _ := beginLockWait(canceled, &pb.AcquireLockRequest{WaitMs: 1})
+	cancel()
+	end()
+	if first, second := c1.locks.charged(3), c1.locks.charged(3); first != 2 || second != 3 {
+		t.Errorf("after one canceled wait, %d and then %d of three cancellations count", first, second)
 	}
 }

@@ -360,6 +360,7 @@ func (l *Queues) finish(call *Call, outcome Outcome) {
 	call.done <- outcome
 	switch {
 	case len(w.calls) > 0:
+		l.touch(w.queue) // the lock may have been kept for this call
 	case call.KeepPlace && call.noPlace == nil:
 		delayMs := outcome.RetryAfterMs + min(uint64(placeGrace.Milliseconds()), call.TTLMs/3)
 		l.keepPlace(w, time.Duration(delayMs)*time.Millisecond)

@@ -151,6 +151,17 @@ func TestQueues(t *testing.T) {
 			l.commit(nil, turns)
 		}
 	})
+	withLog(t, "a canceled call leaves the turn to its waiter's other call", func(t *testing.T, l *testLog) {
+		l.call(t.Context(), "waiter", nil)
+		ctx, cancel := context.WithCancel(t.Context())
+		var newest *Call
+		l.call(ctx, "waiter", func(c *Call) { newest = c })
+		newest.canceled = func() error { return context.Canceled } // before Wait has noticed
+		l.wantTurns(l.Turns(math.MaxInt))
+		cancel()
+		synctest.Wait()
+		l.wantTurns(l.Turns(math.MaxInt), "waiter")
+	})
 	withLog(t, "turns that do not fit go into the next entries", func(t *testing.T, l *testLog) {
 		var outcomes []<-chan Outcome
 		for i := range 10 {

@@ -190,8 +190,10 @@ func (p *plan) serve(q *queue, released string) {
 			q.arrivals = append(q.arrivals, call)
 		case call.mayUseGap() && len(free) > 0:
 			p.grant(call, locks, free[0])
-			q.gap.close(call.triesOnce())
 			free = free[1:]
+			if len(free) == 0 {
+				q.gap.close(call.triesOnce())
+			}
 		default:
 			if call.triesOnce() {
 				q.gap.noteDenial()
@@ -217,7 +219,7 @@ func (call *Call) triesOnce() bool { return call.WaitMs == 0 && !call.KeepPlace 
 // waited does so only if it would overtake no other waiter.
 func (call *Call) mayUseGap() bool {
 	w := call.waiter
-	return w.queue.gap.isOpen() && w.turn == nil && (call.triesOnce() || !call.KeepPlace && w.queue.waiters[0] == w)
+	return w.queue.gap.isOpen() && w.turn == nil && call.canceled() == nil && (call.triesOnce() || !call.KeepPlace && w.queue.waiters[0] == w)
 }
 
 // examine lets those of the new calls pass that need not wait, and returns the others. What it cannot
