@@ -3,7 +3,6 @@ package cluster
 import (
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -16,9 +15,9 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
 		c.register("p")
 		// Each new format needs a command of its own here.
-		startBulk := func() error {
-			body := &fsm.StartBulk{Spec: registry.BulkSpec{Action: registry.BulkContinue, Rerun: &registry.Rerun{Names: []string{"pay"}}}}
-			_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
+		lockTemporarily := func() error {
+			owner := registry.LeaseOwnerIdentity{OwnerID: "me", IncarnationID: "1"}
+			_, err := c.leader().AcquireLock(t.Context(), registry.LockRequest{Name: "order", Owner: owner, TTLMs: 3_600_000, Register: true, Temporary: true})
 			return err
 		}
 		agree := func() bool {
@@ -26,7 +25,7 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 			return err == nil && report.Agree
 		}
 		for id := range reads {
-			if err := startBulk(); registry.CodeOf(err) != registry.CodeUnsupported {
+			if err := lockTemporarily(); registry.CodeOf(err) != registry.CodeUnsupported {
 				t.Errorf("before %s reads the newest format: %v", id, err)
 			}
 			c.eventually("all have the same state", agree)
@@ -42,14 +41,14 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 			}
 			return true
 		})
-		if err := startBulk(); err != nil {
+		if err := lockTemporarily(); err != nil {
 			t.Fatal(err)
 		}
 		c.eventually("all have the same state", agree)
 		for id := range reads {
 			c.node(id).replica.machine.Read(func(v fsm.View) {
-				if bulk, err := v.Bulk(1); err != nil || bulk.Spec.Rerun == nil {
-					t.Errorf("%s has %+v, %v", id, bulk, err)
+				if lock := v.LockAfter(fsm.HolderChange{ProcessID: "order"}, nil); !lock.Temporary {
+					t.Errorf("%s has %+v", id, lock)
 				}
 			})
 		}
