@@ -88,10 +88,14 @@ func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Regi
 	}
 }
 
-// Through returns a copy of r that uses the log returned by wrap.
+// Through returns a copy of r that uses the log returned by wrap. Calls for locks bypass that log,
+// unless it has the methods for their queues.
 func Through(r *Registry, wrap func(Log) Log) *Registry {
 	through := *r
 	through.log = wrap(r.log)
+	if locks, ok := through.log.(lockLog); ok {
+		through.locks = locks
+	}
 	return &through
 }
 

@@ -29,7 +29,7 @@ func AnswerAs(t *testing.T, r work.Registry, person string, groups ...string) {
 	if !ok {
 		t.Fatal("AnswerAs needs the registry that Run or RunWithKills passes to the test")
 	}
-	skipping.Log.(answerer).SetAnswerAs(names)
+	skipping.queuingLog.(answerer).SetAnswerAs(names)
 }
 
 // answerer is the log of the in-memory registry, which keeps these methods out of its API.
@@ -47,7 +47,7 @@ func logOf(r work.Registry) (found decide.Log) {
 		})
 	}
 	if wrapper, ok := found.(outsider); ok {
-		return wrapper.Log
+		return wrapper.queuingLog
 	}
 	return found
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/lockqueue"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -17,7 +18,7 @@ var errKilled error = registry.Errorf(registry.CodePermissionDenied, registry.Fi
 // other goroutines fail. If those blocked too, one might hold a mutex that others wait for, which
 // would stop the fake clock.
 type life struct {
-	decide.Log
+	queuingLog
 	trial *trial
 	// ctx is canceled when the worker is killed.
 	ctx  context.Context
@@ -29,7 +30,7 @@ func (l *life) Read(ctx context.Context, read func(fsm.View)) error {
 	if l.ctx.Err() != nil {
 		return errKilled
 	}
-	return l.Log.Read(ctx, read)
+	return l.queuingLog.Read(ctx, read)
 }
 
 // AwaitReady implements [decide.Log].
@@ -37,10 +38,25 @@ func (l *life) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 	if l.ctx.Err() != nil {
 		return errKilled
 	}
-	return l.Log.AwaitReady(ctx, kinds, waitMs, done)
+	return l.queuingLog.AwaitReady(ctx, kinds, waitMs, done)
 }
 
-// Propose implements [decide.Log]. Every write passes through it, so this is where the kill
+// WaitForTurn implements [queuingLog]. The kill ends a wait, as a closed connection would.
+func (l *life) WaitForTurn(ctx context.Context, call *lockqueue.Call) lockqueue.Outcome {
+	if l.ctx.Err() != nil {
+		return lockqueue.Outcome{Err: errKilled}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)()
+	outcome := l.queuingLog.WaitForTurn(ctx, call)
+	if l.ctx.Err() != nil {
+		return lockqueue.Outcome{Err: errKilled}
+	}
+	return outcome
+}
+
+// Propose implements [decide.Log]. Every other write passes through it, so this is where the kill
 // happens.
 func (l *life) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
 	var names []string
@@ -51,7 +67,7 @@ func (l *life) Propose(ctx context.Context, decision decide.Decision) (fsm.Resul
 			l.kill(errKilled)
 		}
 	}
-	result, err := l.Log.Propose(ctx, func(records decide.Records) (fsm.Command, error) {
+	result, err := l.queuingLog.Propose(ctx, func(records decide.Records) (fsm.Command, error) {
 		c, err := decision(records)
 		if err != nil {
 			return c, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/lockqueue"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -57,7 +58,7 @@ func try(t *testing.T, killAt string, test func(*testing.T, work.Registry, Start
 			synctest.Wait() // until the attempts of handlers have ended, too
 		}()
 		r.lastCall = time.Now()
-		test(t, r.through(func(log decide.Log) decide.Log { return outsider{log, r} }), r.start)
+		test(t, r.through(func(log decide.Log) decide.Log { return outsider{log.(queuingLog), r} }), r.start)
 	})
 	return r
 }
@@ -82,7 +83,7 @@ func (r *trial) start(setup func(*work.Worker, work.Registry)) {
 func (r *trial) startWorker(setup func(*work.Worker, work.Registry)) {
 	l := &life{trial: r}
 	l.ctx, l.kill = context.WithCancelCause(context.Background())
-	view := r.through(func(log decide.Log) decide.Log { l.Log = log; return l })
+	view := r.through(func(log decide.Log) decide.Log { l.queuingLog = log.(queuingLog); return l })
 	w := work.NewWorker(view, slices.Concat(options(l, &r.goroutines), []work.WorkerOption{work.WithConcurrency(1), work.WithMiddleware(l.endContext)}, r.opts)...)
 	setup(w, view)
 	r.goroutines.Go(func() {
@@ -125,20 +126,26 @@ func (r *trial) running() []registry.ProcessRecord {
 
 // outsider wraps the registry's log for the calls of the test function.
 type outsider struct {
-	decide.Log
+	queuingLog
 	trial *trial
 }
 
 // Read implements [decide.Log].
 func (o outsider) Read(ctx context.Context, read func(fsm.View)) error {
 	o.wait()
-	return o.Log.Read(ctx, read)
+	return o.queuingLog.Read(ctx, read)
 }
 
 // Propose implements [decide.Log].
 func (o outsider) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
 	o.wait()
-	return o.Log.Propose(ctx, decision)
+	return o.queuingLog.Propose(ctx, decision)
+}
+
+// WaitForTurn implements [queuingLog].
+func (o outsider) WaitForTurn(ctx context.Context, call *lockqueue.Call) lockqueue.Outcome {
+	o.wait()
+	return o.queuingLog.WaitForTurn(ctx, call)
 }
 
 // wait advances the fake clock by an instant, so that the worker first does everything it can and

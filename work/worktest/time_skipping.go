@@ -8,14 +8,23 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/lockqueue"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
 
+// queuingLog is the log of the in-memory registry, or a wrapper of it. The grant of a lock is a write
+// that does not pass through Propose, so each wrapper also overrides WaitForTurn.
+type queuingLog interface {
+	decide.Log
+	LockQueues() *lockqueue.Queues
+	WaitForTurn(ctx context.Context, call *lockqueue.Call) lockqueue.Outcome
+}
+
 // skippingLog blocks the polls of workers and of [work.Await] while nothing can happen. The fake clock
 // jumps only to the next timer of any goroutine, so they would make it stop at every second.
 type skippingLog struct {
-	decide.Log
+	queuingLog
 
 	mu sync.Mutex
 	// written is closed by the next write.
@@ -26,7 +35,7 @@ type skippingLog struct {
 func newRegistry() (*memory.Registry, *skippingLog) {
 	r, l := memory.New(), &skippingLog{written: make(chan struct{})}
 	r.Registry = decide.Through(r.Registry, func(log decide.Log) decide.Log {
-		l.Log = log
+		l.queuingLog = log.(queuingLog)
 		return l
 	})
 	return r, l
@@ -40,7 +49,7 @@ func (l *skippingLog) workerContext(ctx context.Context) context.Context {
 	var swept uint64
 	ctx = context.WithValue(ctx, workerKey{}, true)
 	ctx = jobs.WithVerification(ctx, true)
-	ctx = leasing.WithApprovers(ctx, func() bool { return l.Log.(answerer).AnswerAs() != nil })
+	ctx = leasing.WithApprovers(ctx, func() bool { return l.queuingLog.(answerer).AnswerAs() != nil })
 	return jobs.WithSweepPause(ctx, func(ctx context.Context) {
 		latest := swept
 		// The delay lets a writer come first, as it would before a poll.
@@ -54,12 +63,21 @@ func (l *skippingLog) workerContext(ctx context.Context) context.Context {
 
 // Propose implements [decide.Log].
 func (l *skippingLog) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
-	result, err := l.Log.Propose(ctx, decision)
+	defer l.noteWrite()
+	return l.queuingLog.Propose(ctx, decision)
+}
+
+// WaitForTurn implements [queuingLog].
+func (l *skippingLog) WaitForTurn(ctx context.Context, call *lockqueue.Call) lockqueue.Outcome {
+	defer l.noteWrite()
+	return l.queuingLog.WaitForTurn(ctx, call)
+}
+
+func (l *skippingLog) noteWrite() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	close(l.written)
 	l.written = make(chan struct{})
-	return result, err
 }
 
 // AwaitReady implements [decide.Log].
@@ -68,7 +86,7 @@ func (l *skippingLog) AwaitReady(ctx context.Context, kinds []string, waitMs uin
 		// A claim must not need the clock, which stops while a test waits for anything outside the bubble.
 		l.skipWhile(ctx, 0, func(v fsm.View) bool { return !done(v) })
 	}
-	return l.Log.AwaitReady(ctx, kinds, waitMs, done)
+	return l.queuingLog.AwaitReady(ctx, kinds, waitMs, done)
 }
 
 // Read implements [decide.Log].
@@ -82,7 +100,7 @@ func (l *skippingLog) Read(ctx context.Context, read func(fsm.View)) error {
 			return hasTimer && job != nil && !job.Status.State.Terminal()
 		})
 	}
-	return l.Log.Read(ctx, read)
+	return l.queuingLog.Read(ctx, read)
 }
 
 // skipWhile blocks while the registry is idle and the caller still waits. It notices a write after the delay.
@@ -92,7 +110,7 @@ func (l *skippingLog) skipWhile(ctx context.Context, delay time.Duration, waits 
 		written := l.written
 		l.mu.Unlock()
 		var idle time.Duration
-		err := l.Log.Read(ctx, func(v fsm.View) {
+		err := l.queuingLog.Read(ctx, func(v fsm.View) {
 			if waits(v) {
 				idle = idleTime(v)
 			}

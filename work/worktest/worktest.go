@@ -23,6 +23,9 @@ import (
 // is delayed, backs off or has a timeout, or a schedule exists, the clock stops at every second, and
 // a day takes a few seconds. Handlers must not block on the network.
 //
+// The registry has the queues of [github.com/holdfast-registry/holdfast/client.Lock], with temporary locks and slots.
+// Release every lock before the test returns.
+//
 // A workflow is replayed once more before it completes, and fails with [work.FailureInvalidStep] if its
 // calls or its result differ.
 //
