@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -200,5 +201,27 @@ func BenchmarkSnapshotRestoreJobs(b *testing.B) {
 		if err := errors.Join(VerifySnapshot(bytes.NewReader(file)), NewMachine().RestoreWith(bytes.NewReader(file), new(sync.WaitGroup))); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+// BenchmarkApplyDispatch leases and releases a job, while a worker holds 1,000 others.
+func BenchmarkApplyDispatch(b *testing.B) {
+	local := registry.LeaseOwnerLiveness{
+		Kind: registry.LivenessLocalProcess, HostID: strings.Repeat("h", 67), BootID: strings.Repeat("b", 36), PID: 7, ProcessStart: "100",
+	}
+	for _, liveness := range []registry.LeaseOwnerLiveness{{Kind: registry.LivenessOpaque}, local} {
+		b.Run(liveness.Kind.String(), func(b *testing.B) {
+			r := newLimitRig(b)
+			r.fillCustomers(10_000, 1)
+			claim := claimFor(1)
+			claim.Owner.Liveness, claim.TTLMs = liveness, 3_600_000
+			for range 1000 {
+				r.applyAlone(claim)
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				r.applyAlone(release(r.applyAlone(claim).Claims[0].Process.id, "t"))
+			}
+		})
 	}
 }

@@ -172,7 +172,7 @@ func (q *queue) dump() string {
 	for _, id := range slices.Sorted(maps.Keys(q.awaited)) {
 		out += fmt.Sprintln("awaited", id, q.awaited[id].Keys())
 	}
-	return out + fmt.Sprintln("wokenBy", q.wokenBy, "versions", q.versions.Items())
+	return out + fmt.Sprintln("wokenBy", q.wokenBy, "versions", q.versions.Items(), "hosted", q.hosted.Items())
 }
 
 // trees derives the indexes of trees from each row alone, without the code that maintains them.

@@ -72,6 +72,62 @@ func (v View) LeaseHolders(visit func(owner registry.LeaseOwnerIdentity, caller,
 	})
 }
 
+// hostedJob is an entry of the index of jobs by the host of their worker. Only reads use that index.
+type hostedJob struct{ hostID, bootID, id string }
+
+func (j hostedJob) before(other hostedJob) bool {
+	switch {
+	case j.hostID != other.hostID:
+		return j.hostID < other.hostID
+	case j.bootID != other.bootID:
+		return j.bootID < other.bootID
+	}
+	return j.id < other.id
+}
+
+// workerLiveness returns the liveness of the worker whose death would orphan the process, or nil. An
+// owner_bound process stays with the worker that has started it, even after its lease has expired.
+func (p *process) workerLiveness() *registry.LeaseOwnerLiveness {
+	switch {
+	case p == nil || p.lease == nil || p.ended() || p.common.Disposition == registry.ExternallyOwned:
+		return nil
+	case p.leased():
+		return &p.lease.Owner.Liveness
+	case p.common.Disposition == registry.OwnerBound && p.firstStarted != nil:
+		return &p.firstStarted.Owner.Liveness
+	}
+	return nil
+}
+
+func (p *process) hostedJob() hostedJob {
+	worker := p.workerLiveness()
+	if worker == nil || worker.Kind != registry.LivenessLocalProcess {
+		return hostedJob{}
+	}
+	return hostedJob{worker.HostID, worker.BootID, p.id}
+}
+
+// LeasesOnHost calls visit for each live lease that a caller holds on the host and boot of host, with the
+// holder's liveness. It also visits the expired lease of an owner_bound process, with the liveness of the
+// owner that has started it. It omits externally owned processes, and kinds that the caller may not use.
+func (v View) LeasesOnHost(host registry.LeaseOwnerLiveness, caller *registry.Caller, visit func(worker registry.LeaseOwnerLiveness, lease registry.ProcessLease)) {
+	s, name := v.state, ""
+	if caller != nil {
+		name = caller.Name
+	}
+	s.queue.hosted.Ascend(hostedJob{hostID: host.HostID, bootID: host.BootID}, func(job hostedJob) bool {
+		p, _ := s.processes.Get(job.id)
+		worker := *p.workerLiveness()
+		if !worker.SameHost(host) {
+			return false
+		}
+		if p.lease.Caller == name && caller.MayUse(p.common.Identity.Kind) {
+			visit(worker, *s.show(p))
+		}
+		return true
+	})
+}
+
 // LeasesOf returns up to limit live leases that a caller holds for one incarnation, and that expire
 // within ttlMs.
 func (v View) LeasesOf(owner registry.LeaseOwnerIdentity, caller *registry.Caller, ttlMs uint64, limit int) (leases []registry.ProcessLease) {

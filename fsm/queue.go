@@ -29,6 +29,8 @@ type queue struct {
 	held, live int
 	// holders counts the live leases of each worker, by kind.
 	holders tree[holding]
+	// hosted has the jobs whose worker can be proved dead, by its host.
+	hosted tree[hostedJob]
 	// suspects counts the suspects that each worker is running.
 	suspects map[holder]int
 	// versions counts the jobs that can still be replayed, by kind and handler version.
@@ -47,7 +49,7 @@ func newQueue() queue {
 	return queue{
 		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(), holders: newHolders(), suspects: make(map[holder]int),
 		awaited: make(map[string]stringSet), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
-		versions: newVersionCounts(), stranded: newStringSet(),
+		versions: newVersionCounts(), stranded: newStringSet(), hosted: newTree(hostedJob.before),
 	}
 }
 
@@ -109,6 +111,7 @@ func (q *queue) move(old, p *process) {
 	q.held += one(p != nil && p.lease != nil) - one(old != nil && old.lease != nil)
 	q.live += one(p != nil && p.leased()) - one(old != nil && old.leased())
 	q.moveHolder(old, p)
+	move(q.hosted, old.hostedJob(), p.hostedJob())
 	q.moveSuspect(old, p)
 	q.moveVersion(old, p)
 	before, after := old.placeInQueue(), p.placeInQueue()

@@ -87,43 +87,19 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweepAction is what a sweep does with a job.
-type sweepAction uint8
-
-const (
-	// ignoreJob leaves the job alone: its owner is still running it, or no worker may.
-	ignoreJob sweepAction = iota + 1
-	// abandonRequested abandons the job because it has an abandon request.
-	abandonRequested
-	// requeueWork releases the lease, so that ClaimNext dispatches the job again.
-	requeueWork
-	// abandonDead abandons the job because the only owner that may run it is dead.
-	abandonDead
-)
-
-// sweepActionFor chooses the action from the record alone, in the order of spec A22.
-func (w *Worker) sweepActionFor(record registry.ProcessRecord, self registry.LeaseOwnerIdentity) sweepAction {
-	switch {
-	case record.Status.State.Terminal():
-		return ignoreJob
-	case record.AbandonRequest != nil:
-		return abandonRequested
-	case record.Disposition == registry.ExternallyOwned:
-		return ignoreJob
-	case record.Disposition == registry.Rerunnable || record.FirstStarted == nil:
-		return requeueWork
-	case client.JudgeHolder(record.FirstStarted.Owner, self) == registry.VerdictDead:
-		return abandonDead
-	}
-	return ignoreJob
+// recoveryOf returns what a sweep by self does with a job.
+func recoveryOf(job *registry.ProcessRecord, self registry.LeaseOwnerIdentity) jobs.Recovery {
+	return jobs.RecoveryOf(job, func(owner registry.LeaseOwnerIdentity) bool {
+		return client.JudgeHolder(owner, self) == registry.VerdictDead
+	})
 }
 
 // sweepJob recovers a job if its lease is free or its holder is dead. looked reports whether the
 // lease was read.
 func (s *sweeper) sweepJob(ctx context.Context, record registry.ProcessRecord, self registry.LeaseOwnerIdentity) (looked bool, err error) {
 	w := s.worker
-	first := w.sweepActionFor(record, self)
-	if first == ignoreJob {
+	first := recoveryOf(&record, self)
+	if first == jobs.Ignore {
 		return false, nil
 	}
 	held, err := locks.LiveLease(registry.WithReadLevel(ctx, registry.Stale), w.registry, record.ID)
@@ -132,9 +108,9 @@ func (s *sweeper) sweepJob(ctx context.Context, record registry.ProcessRecord, s
 		return true, err
 	case held != nil && client.JudgeHolder(held.Owner, self) != registry.VerdictDead:
 		return true, nil
-	case held == nil && first == requeueWork: // ClaimNext will dispatch it anyway
+	case held == nil && first == jobs.Requeue: // ClaimNext will dispatch it anyway
 		return true, nil
-	case first == requeueWork:
+	case first == jobs.Requeue:
 		return true, ignoreLostRace(s.requeue(ctx, &record, *held, self))
 	}
 	lease, err := w.claim(ctx, record.ID, self, client.WithReclaim())
@@ -173,12 +149,12 @@ func (s *sweeper) actOn(ctx context.Context, lease *client.Lease, self registry.
 	if err != nil {
 		return "", err
 	}
-	switch w.sweepActionFor(record, self) {
-	case abandonRequested:
+	switch recoveryOf(&record, self) {
+	case jobs.AbandonRequested:
 		return OutcomeAbandoned, abandon(ctx, lease, &record, registry.WriterReconciledRequest)
-	case abandonDead:
+	case jobs.AbandonDead:
 		return OutcomeAbandoned, abandon(ctx, lease, &record, registry.WriterSweep)
-	case requeueWork:
+	case jobs.Requeue:
 		return OutcomeReleased, nil
 	}
 	return "", nil

@@ -54,7 +54,7 @@ ON_A_JOB = {
 OPERATIONS = [
     *ON_A_JOB,
     *("SubmitJobs", "PollJobs", "AdvanceJobs", "FinishJobs", "ScheduleJobs", "BeginUpload"),
-    "SignalOrSubmitJob",
+    *("SignalOrSubmitJob", "ReclaimJobs"),
 ]
 # The optional fields whose generated values would get most requests rejected.
 SELDOM_VALID = {

@@ -24,7 +24,7 @@ var File_holdfast_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\xe3\f\n" +
+	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\xb5\r\n" +
 	"\x04Jobs\x12M\n" +
 	"\n" +
 	"SubmitJobs\x12\x1e.holdfast.v1.SubmitJobsRequest\x1a\x1f.holdfast.v1.SubmitJobsResponse\x12F\n" +
@@ -41,7 +41,8 @@ const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\rHeartbeatJobs\x12!.holdfast.v1.HeartbeatJobsRequest\x1a\".holdfast.v1.HeartbeatJobsResponse\x12P\n" +
 	"\vAdvanceJobs\x12\x1f.holdfast.v1.AdvanceJobsRequest\x1a .holdfast.v1.AdvanceJobsResponse\x12M\n" +
 	"\n" +
-	"FinishJobs\x12\x1e.holdfast.v1.FinishJobsRequest\x1a\x1f.holdfast.v1.FinishJobsResponse\x12S\n" +
+	"FinishJobs\x12\x1e.holdfast.v1.FinishJobsRequest\x1a\x1f.holdfast.v1.FinishJobsResponse\x12P\n" +
+	"\vReclaimJobs\x12\x1f.holdfast.v1.ReclaimJobsRequest\x1a .holdfast.v1.ReclaimJobsResponse\x12S\n" +
 	"\fScheduleJobs\x12 .holdfast.v1.ScheduleJobsRequest\x1a!.holdfast.v1.ScheduleJobsResponse\x12S\n" +
 	"\fWriteStreams\x12 .holdfast.v1.WriteStreamsRequest\x1a!.holdfast.v1.WriteStreamsResponse\x12R\n" +
 	"\n" +
@@ -65,32 +66,34 @@ var file_holdfast_v1_jobs_proto_goTypes = []any{
 	(*HeartbeatJobsRequest)(nil),      // 11: holdfast.v1.HeartbeatJobsRequest
 	(*AdvanceJobsRequest)(nil),        // 12: holdfast.v1.AdvanceJobsRequest
 	(*FinishJobsRequest)(nil),         // 13: holdfast.v1.FinishJobsRequest
-	(*ScheduleJobsRequest)(nil),       // 14: holdfast.v1.ScheduleJobsRequest
-	(*WriteStreamsRequest)(nil),       // 15: holdfast.v1.WriteStreamsRequest
-	(*ReadStreamRequest)(nil),         // 16: holdfast.v1.ReadStreamRequest
-	(*CreateStreamTokenRequest)(nil),  // 17: holdfast.v1.CreateStreamTokenRequest
-	(*BeginUploadRequest)(nil),        // 18: holdfast.v1.BeginUploadRequest
-	(*SkipTimeRequest)(nil),           // 19: holdfast.v1.SkipTimeRequest
-	(*SubmitJobsResponse)(nil),        // 20: holdfast.v1.SubmitJobsResponse
-	(*GetJobResponse)(nil),            // 21: holdfast.v1.GetJobResponse
-	(*AwaitJobResponse)(nil),          // 22: holdfast.v1.AwaitJobResponse
-	(*AwaitJobsResponse)(nil),         // 23: holdfast.v1.AwaitJobsResponse
-	(*SignalJobResponse)(nil),         // 24: holdfast.v1.SignalJobResponse
-	(*SignalOrSubmitJobResponse)(nil), // 25: holdfast.v1.SignalOrSubmitJobResponse
-	(*AnswerJobResponse)(nil),         // 26: holdfast.v1.AnswerJobResponse
-	(*CancelJobResponse)(nil),         // 27: holdfast.v1.CancelJobResponse
-	(*RetryJobResponse)(nil),          // 28: holdfast.v1.RetryJobResponse
-	(*PollJobsResponse)(nil),          // 29: holdfast.v1.PollJobsResponse
-	(*ReadJournalResponse)(nil),       // 30: holdfast.v1.ReadJournalResponse
-	(*HeartbeatJobsResponse)(nil),     // 31: holdfast.v1.HeartbeatJobsResponse
-	(*AdvanceJobsResponse)(nil),       // 32: holdfast.v1.AdvanceJobsResponse
-	(*FinishJobsResponse)(nil),        // 33: holdfast.v1.FinishJobsResponse
-	(*ScheduleJobsResponse)(nil),      // 34: holdfast.v1.ScheduleJobsResponse
-	(*WriteStreamsResponse)(nil),      // 35: holdfast.v1.WriteStreamsResponse
-	(*ReadStreamResponse)(nil),        // 36: holdfast.v1.ReadStreamResponse
-	(*CreateStreamTokenResponse)(nil), // 37: holdfast.v1.CreateStreamTokenResponse
-	(*BeginUploadResponse)(nil),       // 38: holdfast.v1.BeginUploadResponse
-	(*SkipTimeResponse)(nil),          // 39: holdfast.v1.SkipTimeResponse
+	(*ReclaimJobsRequest)(nil),        // 14: holdfast.v1.ReclaimJobsRequest
+	(*ScheduleJobsRequest)(nil),       // 15: holdfast.v1.ScheduleJobsRequest
+	(*WriteStreamsRequest)(nil),       // 16: holdfast.v1.WriteStreamsRequest
+	(*ReadStreamRequest)(nil),         // 17: holdfast.v1.ReadStreamRequest
+	(*CreateStreamTokenRequest)(nil),  // 18: holdfast.v1.CreateStreamTokenRequest
+	(*BeginUploadRequest)(nil),        // 19: holdfast.v1.BeginUploadRequest
+	(*SkipTimeRequest)(nil),           // 20: holdfast.v1.SkipTimeRequest
+	(*SubmitJobsResponse)(nil),        // 21: holdfast.v1.SubmitJobsResponse
+	(*GetJobResponse)(nil),            // 22: holdfast.v1.GetJobResponse
+	(*AwaitJobResponse)(nil),          // 23: holdfast.v1.AwaitJobResponse
+	(*AwaitJobsResponse)(nil),         // 24: holdfast.v1.AwaitJobsResponse
+	(*SignalJobResponse)(nil),         // 25: holdfast.v1.SignalJobResponse
+	(*SignalOrSubmitJobResponse)(nil), // 26: holdfast.v1.SignalOrSubmitJobResponse
+	(*AnswerJobResponse)(nil),         // 27: holdfast.v1.AnswerJobResponse
+	(*CancelJobResponse)(nil),         // 28: holdfast.v1.CancelJobResponse
+	(*RetryJobResponse)(nil),          // 29: holdfast.v1.RetryJobResponse
+	(*PollJobsResponse)(nil),          // 30: holdfast.v1.PollJobsResponse
+	(*ReadJournalResponse)(nil),       // 31: holdfast.v1.ReadJournalResponse
+	(*HeartbeatJobsResponse)(nil),     // 32: holdfast.v1.HeartbeatJobsResponse
+	(*AdvanceJobsResponse)(nil),       // 33: holdfast.v1.AdvanceJobsResponse
+	(*FinishJobsResponse)(nil),        // 34: holdfast.v1.FinishJobsResponse
+	(*ReclaimJobsResponse)(nil),       // 35: holdfast.v1.ReclaimJobsResponse
+	(*ScheduleJobsResponse)(nil),      // 36: holdfast.v1.ScheduleJobsResponse
+	(*WriteStreamsResponse)(nil),      // 37: holdfast.v1.WriteStreamsResponse
+	(*ReadStreamResponse)(nil),        // 38: holdfast.v1.ReadStreamResponse
+	(*CreateStreamTokenResponse)(nil), // 39: holdfast.v1.CreateStreamTokenResponse
+	(*BeginUploadResponse)(nil),       // 40: holdfast.v1.BeginUploadResponse
+	(*SkipTimeResponse)(nil),          // 41: holdfast.v1.SkipTimeResponse
 }
 var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.Jobs.SubmitJobs:input_type -> holdfast.v1.SubmitJobsRequest
@@ -107,34 +110,36 @@ var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	11, // 11: holdfast.v1.Jobs.HeartbeatJobs:input_type -> holdfast.v1.HeartbeatJobsRequest
 	12, // 12: holdfast.v1.Jobs.AdvanceJobs:input_type -> holdfast.v1.AdvanceJobsRequest
 	13, // 13: holdfast.v1.Jobs.FinishJobs:input_type -> holdfast.v1.FinishJobsRequest
-	14, // 14: holdfast.v1.Jobs.ScheduleJobs:input_type -> holdfast.v1.ScheduleJobsRequest
-	15, // 15: holdfast.v1.Jobs.WriteStreams:input_type -> holdfast.v1.WriteStreamsRequest
-	16, // 16: holdfast.v1.Jobs.ReadStream:input_type -> holdfast.v1.ReadStreamRequest
-	17, // 17: holdfast.v1.Jobs.CreateStreamToken:input_type -> holdfast.v1.CreateStreamTokenRequest
-	18, // 18: holdfast.v1.Jobs.BeginUpload:input_type -> holdfast.v1.BeginUploadRequest
-	19, // 19: holdfast.v1.Jobs.SkipTime:input_type -> holdfast.v1.SkipTimeRequest
-	20, // 20: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
-	21, // 21: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
-	22, // 22: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
-	23, // 23: holdfast.v1.Jobs.AwaitJobs:output_type -> holdfast.v1.AwaitJobsResponse
-	24, // 24: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
-	25, // 25: holdfast.v1.Jobs.SignalOrSubmitJob:output_type -> holdfast.v1.SignalOrSubmitJobResponse
-	26, // 26: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
-	27, // 27: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
-	28, // 28: holdfast.v1.Jobs.RetryJob:output_type -> holdfast.v1.RetryJobResponse
-	29, // 29: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
-	30, // 30: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
-	31, // 31: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
-	32, // 32: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
-	33, // 33: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
-	34, // 34: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
-	35, // 35: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
-	36, // 36: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
-	37, // 37: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
-	38, // 38: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
-	39, // 39: holdfast.v1.Jobs.SkipTime:output_type -> holdfast.v1.SkipTimeResponse
-	20, // [20:40] is the sub-list for method output_type
-	0,  // [0:20] is the sub-list for method input_type
+	14, // 14: holdfast.v1.Jobs.ReclaimJobs:input_type -> holdfast.v1.ReclaimJobsRequest
+	15, // 15: holdfast.v1.Jobs.ScheduleJobs:input_type -> holdfast.v1.ScheduleJobsRequest
+	16, // 16: holdfast.v1.Jobs.WriteStreams:input_type -> holdfast.v1.WriteStreamsRequest
+	17, // 17: holdfast.v1.Jobs.ReadStream:input_type -> holdfast.v1.ReadStreamRequest
+	18, // 18: holdfast.v1.Jobs.CreateStreamToken:input_type -> holdfast.v1.CreateStreamTokenRequest
+	19, // 19: holdfast.v1.Jobs.BeginUpload:input_type -> holdfast.v1.BeginUploadRequest
+	20, // 20: holdfast.v1.Jobs.SkipTime:input_type -> holdfast.v1.SkipTimeRequest
+	21, // 21: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
+	22, // 22: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
+	23, // 23: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
+	24, // 24: holdfast.v1.Jobs.AwaitJobs:output_type -> holdfast.v1.AwaitJobsResponse
+	25, // 25: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
+	26, // 26: holdfast.v1.Jobs.SignalOrSubmitJob:output_type -> holdfast.v1.SignalOrSubmitJobResponse
+	27, // 27: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
+	28, // 28: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
+	29, // 29: holdfast.v1.Jobs.RetryJob:output_type -> holdfast.v1.RetryJobResponse
+	30, // 30: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
+	31, // 31: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
+	32, // 32: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
+	33, // 33: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
+	34, // 34: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
+	35, // 35: holdfast.v1.Jobs.ReclaimJobs:output_type -> holdfast.v1.ReclaimJobsResponse
+	36, // 36: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
+	37, // 37: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
+	38, // 38: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
+	39, // 39: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
+	40, // 40: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
+	41, // 41: holdfast.v1.Jobs.SkipTime:output_type -> holdfast.v1.SkipTimeResponse
+	21, // [21:42] is the sub-list for method output_type
+	0,  // [0:21] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

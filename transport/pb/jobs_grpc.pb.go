@@ -33,6 +33,7 @@ const (
 	Jobs_HeartbeatJobs_FullMethodName     = "/holdfast.v1.Jobs/HeartbeatJobs"
 	Jobs_AdvanceJobs_FullMethodName       = "/holdfast.v1.Jobs/AdvanceJobs"
 	Jobs_FinishJobs_FullMethodName        = "/holdfast.v1.Jobs/FinishJobs"
+	Jobs_ReclaimJobs_FullMethodName       = "/holdfast.v1.Jobs/ReclaimJobs"
 	Jobs_ScheduleJobs_FullMethodName      = "/holdfast.v1.Jobs/ScheduleJobs"
 	Jobs_WriteStreams_FullMethodName      = "/holdfast.v1.Jobs/WriteStreams"
 	Jobs_ReadStream_FullMethodName        = "/holdfast.v1.Jobs/ReadStream"
@@ -86,6 +87,9 @@ type JobsClient interface {
 	AdvanceJobs(ctx context.Context, in *AdvanceJobsRequest, opts ...grpc.CallOption) (*AdvanceJobsResponse, error)
 	// FinishJobs ends attempts and releases their leases.
 	FinishJobs(ctx context.Context, in *FinishJobsRequest, opts ...grpc.CallOption) (*FinishJobsResponse, error)
+	// ReclaimJobs recovers the jobs of dead workers on the caller's host before their leases expire, and
+	// lists the other holders there, for the caller to check.
+	ReclaimJobs(ctx context.Context, in *ReclaimJobsRequest, opts ...grpc.CallOption) (*ReclaimJobsResponse, error)
 	// ScheduleJobs declares a worker's cron schedules, which stay active for a minute.
 	ScheduleJobs(ctx context.Context, in *ScheduleJobsRequest, opts ...grpc.CallOption) (*ScheduleJobsResponse, error)
 	// WriteStreams adds text to the output streams of a worker's jobs. Errors: Unsupported (the cluster's
@@ -253,6 +257,16 @@ func (c *jobsClient) FinishJobs(ctx context.Context, in *FinishJobsRequest, opts
 	return out, nil
 }
 
+func (c *jobsClient) ReclaimJobs(ctx context.Context, in *ReclaimJobsRequest, opts ...grpc.CallOption) (*ReclaimJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReclaimJobsResponse)
+	err := c.cc.Invoke(ctx, Jobs_ReclaimJobs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *jobsClient) ScheduleJobs(ctx context.Context, in *ScheduleJobsRequest, opts ...grpc.CallOption) (*ScheduleJobsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ScheduleJobsResponse)
@@ -358,6 +372,9 @@ type JobsServer interface {
 	AdvanceJobs(context.Context, *AdvanceJobsRequest) (*AdvanceJobsResponse, error)
 	// FinishJobs ends attempts and releases their leases.
 	FinishJobs(context.Context, *FinishJobsRequest) (*FinishJobsResponse, error)
+	// ReclaimJobs recovers the jobs of dead workers on the caller's host before their leases expire, and
+	// lists the other holders there, for the caller to check.
+	ReclaimJobs(context.Context, *ReclaimJobsRequest) (*ReclaimJobsResponse, error)
 	// ScheduleJobs declares a worker's cron schedules, which stay active for a minute.
 	ScheduleJobs(context.Context, *ScheduleJobsRequest) (*ScheduleJobsResponse, error)
 	// WriteStreams adds text to the output streams of a worker's jobs. Errors: Unsupported (the cluster's
@@ -426,6 +443,9 @@ func (UnimplementedJobsServer) AdvanceJobs(context.Context, *AdvanceJobsRequest)
 }
 func (UnimplementedJobsServer) FinishJobs(context.Context, *FinishJobsRequest) (*FinishJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishJobs not implemented")
+}
+func (UnimplementedJobsServer) ReclaimJobs(context.Context, *ReclaimJobsRequest) (*ReclaimJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReclaimJobs not implemented")
 }
 func (UnimplementedJobsServer) ScheduleJobs(context.Context, *ScheduleJobsRequest) (*ScheduleJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScheduleJobs not implemented")
@@ -718,6 +738,24 @@ func _Jobs_FinishJobs_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_ReclaimJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReclaimJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).ReclaimJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_ReclaimJobs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).ReclaimJobs(ctx, req.(*ReclaimJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Jobs_ScheduleJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ScheduleJobsRequest)
 	if err := dec(in); err != nil {
@@ -888,6 +926,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishJobs",
 			Handler:    _Jobs_FinishJobs_Handler,
+		},
+		{
+			MethodName: "ReclaimJobs",
+			Handler:    _Jobs_ReclaimJobs_Handler,
 		},
 		{
 			MethodName: "ScheduleJobs",

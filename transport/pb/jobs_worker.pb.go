@@ -240,7 +240,10 @@ type JobWorker struct {
 	// storage format 4 may reject it.
 	Hung uint32 `protobuf:"varint,8,opt,name=hung,proto3" json:"hung,omitempty"`
 	// A cluster before storage format 5 ignores or rejects them.
-	Workflows     []*JobWorkflowHandler `protobuf:"bytes,9,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	Workflows []*JobWorkflowHandler `protobuf:"bytes,9,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	// Lets other workers on its host prove its death, and reclaim its jobs. Send the same in every call.
+	// A node of 0.6.0 or earlier rejects it.
+	Liveness      *LeaseOwnerLiveness `protobuf:"bytes,10,opt,name=liveness,proto3" json:"liveness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -334,6 +337,13 @@ func (x *JobWorker) GetHung() uint32 {
 func (x *JobWorker) GetWorkflows() []*JobWorkflowHandler {
 	if x != nil {
 		return x.Workflows
+	}
+	return nil
+}
+
+func (x *JobWorker) GetLiveness() *LeaseOwnerLiveness {
+	if x != nil {
+		return x.Liveness
 	}
 	return nil
 }
@@ -1711,6 +1721,117 @@ func (x *HeartbeatJobsResponse) GetStatuses() []*JobAttemptStatus {
 	return nil
 }
 
+// ReclaimJobsRequest holds the arguments of ReclaimJobs.
+type ReclaimJobsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without the liveness of a local process, the call does nothing.
+	Worker *JobWorker `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // required
+	// Up to 1,000 holders whose death the worker has proved, exactly as a response has listed them.
+	Dead          []*LeaseOwnerLiveness `protobuf:"bytes,2,rep,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReclaimJobsRequest) Reset() {
+	*x = ReclaimJobsRequest{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReclaimJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReclaimJobsRequest) ProtoMessage() {}
+
+func (x *ReclaimJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReclaimJobsRequest.ProtoReflect.Descriptor instead.
+func (*ReclaimJobsRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ReclaimJobsRequest) GetWorker() *JobWorker {
+	if x != nil {
+		return x.Worker
+	}
+	return nil
+}
+
+func (x *ReclaimJobsRequest) GetDead() []*LeaseOwnerLiveness {
+	if x != nil {
+		return x.Dead
+	}
+	return nil
+}
+
+// ReclaimJobsResponse is the result of ReclaimJobs.
+type ReclaimJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 1,000 other holders of jobs on the worker's host, each once. One that the request calls dead is
+	// listed only if it has more jobs than one call recovers.
+	Holders []*LeaseOwnerLiveness `protobuf:"bytes,1,rep,name=holders,proto3" json:"holders,omitempty"`
+	// How many jobs this call has returned to the queue or abandoned, at most 1,000.
+	Reclaimed     uint32 `protobuf:"varint,2,opt,name=reclaimed,proto3" json:"reclaimed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReclaimJobsResponse) Reset() {
+	*x = ReclaimJobsResponse{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReclaimJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReclaimJobsResponse) ProtoMessage() {}
+
+func (x *ReclaimJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReclaimJobsResponse.ProtoReflect.Descriptor instead.
+func (*ReclaimJobsResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ReclaimJobsResponse) GetHolders() []*LeaseOwnerLiveness {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
+func (x *ReclaimJobsResponse) GetReclaimed() uint32 {
+	if x != nil {
+		return x.Reclaimed
+	}
+	return 0
+}
+
 // JobFailure is a run of a handler or step that returned no value.
 type JobFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1734,7 +1855,7 @@ type JobFailure struct {
 
 func (x *JobFailure) Reset() {
 	*x = JobFailure{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1867,7 @@ func (x *JobFailure) String() string {
 func (*JobFailure) ProtoMessage() {}
 
 func (x *JobFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1880,7 @@ func (x *JobFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFailure.ProtoReflect.Descriptor instead.
 func (*JobFailure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JobFailure) GetCode() string {
@@ -1828,7 +1949,7 @@ type JobStepFailure struct {
 
 func (x *JobStepFailure) Reset() {
 	*x = JobStepFailure{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1961,7 @@ func (x *JobStepFailure) String() string {
 func (*JobStepFailure) ProtoMessage() {}
 
 func (x *JobStepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1974,7 @@ func (x *JobStepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStepFailure.ProtoReflect.Descriptor instead.
 func (*JobStepFailure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JobStepFailure) GetFailure() *JobFailure {
@@ -1907,7 +2028,7 @@ type JobInterruption struct {
 
 func (x *JobInterruption) Reset() {
 	*x = JobInterruption{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2040,7 @@ func (x *JobInterruption) String() string {
 func (*JobInterruption) ProtoMessage() {}
 
 func (x *JobInterruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2053,7 @@ func (x *JobInterruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInterruption.ProtoReflect.Descriptor instead.
 func (*JobInterruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JobInterruption) GetMessage() string {
@@ -1981,7 +2102,7 @@ type JobSpawn struct {
 
 func (x *JobSpawn) Reset() {
 	*x = JobSpawn{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2114,7 @@ func (x *JobSpawn) String() string {
 func (*JobSpawn) ProtoMessage() {}
 
 func (x *JobSpawn) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2127,7 @@ func (x *JobSpawn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpawn.ProtoReflect.Descriptor instead.
 func (*JobSpawn) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JobSpawn) GetJob() *JobSpec {
@@ -2051,7 +2172,7 @@ type JobVersion struct {
 
 func (x *JobVersion) Reset() {
 	*x = JobVersion{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2184,7 @@ func (x *JobVersion) String() string {
 func (*JobVersion) ProtoMessage() {}
 
 func (x *JobVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2197,7 @@ func (x *JobVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobVersion.ProtoReflect.Descriptor instead.
 func (*JobVersion) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JobVersion) GetLatest() uint32 {
@@ -2118,7 +2239,7 @@ type JobPermit struct {
 
 func (x *JobPermit) Reset() {
 	*x = JobPermit{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2251,7 @@ func (x *JobPermit) String() string {
 func (*JobPermit) ProtoMessage() {}
 
 func (x *JobPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2264,7 @@ func (x *JobPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPermit.ProtoReflect.Descriptor instead.
 func (*JobPermit) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JobPermit) GetRun() uint64 {
@@ -2206,7 +2327,7 @@ type JobSettlement struct {
 
 func (x *JobSettlement) Reset() {
 	*x = JobSettlement{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2339,7 @@ func (x *JobSettlement) String() string {
 func (*JobSettlement) ProtoMessage() {}
 
 func (x *JobSettlement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2352,7 @@ func (x *JobSettlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSettlement.ProtoReflect.Descriptor instead.
 func (*JobSettlement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobSettlement) GetRun() uint64 {
@@ -2280,7 +2401,7 @@ type JobRelease struct {
 
 func (x *JobRelease) Reset() {
 	*x = JobRelease{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2413,7 @@ func (x *JobRelease) String() string {
 func (*JobRelease) ProtoMessage() {}
 
 func (x *JobRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2426,7 @@ func (x *JobRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRelease.ProtoReflect.Descriptor instead.
 func (*JobRelease) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobRelease) GetUnused() bool {
@@ -2335,7 +2456,7 @@ type JobPrompt struct {
 
 func (x *JobPrompt) Reset() {
 	*x = JobPrompt{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2468,7 @@ func (x *JobPrompt) String() string {
 func (*JobPrompt) ProtoMessage() {}
 
 func (x *JobPrompt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2481,7 @@ func (x *JobPrompt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPrompt.ProtoReflect.Descriptor instead.
 func (*JobPrompt) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JobPrompt) GetTitle() string {
@@ -2457,7 +2578,7 @@ type JobRecord struct {
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2590,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2603,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JobRecord) GetPath() string {
@@ -2873,7 +2994,7 @@ type JobOffer struct {
 
 func (x *JobOffer) Reset() {
 	*x = JobOffer{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +3006,7 @@ func (x *JobOffer) String() string {
 func (*JobOffer) ProtoMessage() {}
 
 func (x *JobOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +3019,7 @@ func (x *JobOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOffer.ProtoReflect.Descriptor instead.
 func (*JobOffer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JobOffer) GetPath() string {
@@ -2962,7 +3083,7 @@ type JobWait struct {
 
 func (x *JobWait) Reset() {
 	*x = JobWait{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2974,7 +3095,7 @@ func (x *JobWait) String() string {
 func (*JobWait) ProtoMessage() {}
 
 func (x *JobWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2987,7 +3108,7 @@ func (x *JobWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWait.ProtoReflect.Descriptor instead.
 func (*JobWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobWait) GetPath() string {
@@ -3061,7 +3182,7 @@ type JobRetainedWait struct {
 
 func (x *JobRetainedWait) Reset() {
 	*x = JobRetainedWait{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3073,7 +3194,7 @@ func (x *JobRetainedWait) String() string {
 func (*JobRetainedWait) ProtoMessage() {}
 
 func (x *JobRetainedWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3086,7 +3207,7 @@ func (x *JobRetainedWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRetainedWait.ProtoReflect.Descriptor instead.
 func (*JobRetainedWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JobRetainedWait) GetPath() string {
@@ -3135,7 +3256,7 @@ type JobWaitChanges struct {
 
 func (x *JobWaitChanges) Reset() {
 	*x = JobWaitChanges{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3268,7 @@ func (x *JobWaitChanges) String() string {
 func (*JobWaitChanges) ProtoMessage() {}
 
 func (x *JobWaitChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3281,7 @@ func (x *JobWaitChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWaitChanges.ProtoReflect.Descriptor instead.
 func (*JobWaitChanges) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobWaitChanges) GetToken() string {
@@ -3225,7 +3346,7 @@ type JobAdvance struct {
 
 func (x *JobAdvance) Reset() {
 	*x = JobAdvance{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3358,7 @@ func (x *JobAdvance) String() string {
 func (*JobAdvance) ProtoMessage() {}
 
 func (x *JobAdvance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3371,7 @@ func (x *JobAdvance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAdvance.ProtoReflect.Descriptor instead.
 func (*JobAdvance) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JobAdvance) GetLease() *JobLease {
@@ -3347,7 +3468,7 @@ type AdvanceJobsRequest struct {
 
 func (x *AdvanceJobsRequest) Reset() {
 	*x = AdvanceJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3480,7 @@ func (x *AdvanceJobsRequest) String() string {
 func (*AdvanceJobsRequest) ProtoMessage() {}
 
 func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3493,7 @@ func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdvanceJobsRequest) GetAttempts() []*JobAdvance {
@@ -3392,7 +3513,7 @@ type AdvanceJobsResponse struct {
 
 func (x *AdvanceJobsResponse) Reset() {
 	*x = AdvanceJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3404,7 +3525,7 @@ func (x *AdvanceJobsResponse) String() string {
 func (*AdvanceJobsResponse) ProtoMessage() {}
 
 func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3417,7 +3538,7 @@ func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AdvanceJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3456,7 +3577,7 @@ type JobFinish struct {
 
 func (x *JobFinish) Reset() {
 	*x = JobFinish{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3468,7 +3589,7 @@ func (x *JobFinish) String() string {
 func (*JobFinish) ProtoMessage() {}
 
 func (x *JobFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3481,7 +3602,7 @@ func (x *JobFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFinish.ProtoReflect.Descriptor instead.
 func (*JobFinish) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobFinish) GetLease() *JobLease {
@@ -3654,7 +3775,7 @@ type FinishJobsRequest struct {
 
 func (x *FinishJobsRequest) Reset() {
 	*x = FinishJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3787,7 @@ func (x *FinishJobsRequest) String() string {
 func (*FinishJobsRequest) ProtoMessage() {}
 
 func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3800,7 @@ func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsRequest.ProtoReflect.Descriptor instead.
 func (*FinishJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FinishJobsRequest) GetAttempts() []*JobFinish {
@@ -3699,7 +3820,7 @@ type FinishJobsResponse struct {
 
 func (x *FinishJobsResponse) Reset() {
 	*x = FinishJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3832,7 @@ func (x *FinishJobsResponse) String() string {
 func (*FinishJobsResponse) ProtoMessage() {}
 
 func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3845,7 @@ func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsResponse.ProtoReflect.Descriptor instead.
 func (*FinishJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FinishJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3752,7 +3873,7 @@ type JobSchedule struct {
 
 func (x *JobSchedule) Reset() {
 	*x = JobSchedule{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +3885,7 @@ func (x *JobSchedule) String() string {
 func (*JobSchedule) ProtoMessage() {}
 
 func (x *JobSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +3898,7 @@ func (x *JobSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSchedule.ProtoReflect.Descriptor instead.
 func (*JobSchedule) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JobSchedule) GetName() string {
@@ -3826,7 +3947,7 @@ type ScheduleJobsRequest struct {
 
 func (x *ScheduleJobsRequest) Reset() {
 	*x = ScheduleJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +3959,7 @@ func (x *ScheduleJobsRequest) String() string {
 func (*ScheduleJobsRequest) ProtoMessage() {}
 
 func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[35]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +3972,7 @@ func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ScheduleJobsRequest) GetWorkerId() string {
@@ -3879,7 +4000,7 @@ type ScheduleJobsResponse struct {
 
 func (x *ScheduleJobsResponse) Reset() {
 	*x = ScheduleJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[36]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +4012,7 @@ func (x *ScheduleJobsResponse) String() string {
 func (*ScheduleJobsResponse) ProtoMessage() {}
 
 func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[36]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +4025,7 @@ func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ScheduleJobsResponse) GetWarnings() []string {
@@ -3918,7 +4039,7 @@ var File_holdfast_v1_jobs_worker_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a holdfast/v1/jobs_workflows.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xb6\x02\n" +
+	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a holdfast/v1/jobs_workflows.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xf3\x02\n" +
 	"\tJobWorker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -3928,7 +4049,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x10handler_versions\x18\x06 \x03(\v2\x1e.holdfast.v1.JobHandlerVersionR\x0fhandlerVersions\x12!\n" +
 	"\fderives_keys\x18\a \x01(\bR\vderivesKeys\x12\x12\n" +
 	"\x04hung\x18\b \x01(\rR\x04hung\x12=\n" +
-	"\tworkflows\x18\t \x03(\v2\x1f.holdfast.v1.JobWorkflowHandlerR\tworkflows\"A\n" +
+	"\tworkflows\x18\t \x03(\v2\x1f.holdfast.v1.JobWorkflowHandlerR\tworkflows\x12;\n" +
+	"\bliveness\x18\n" +
+	" \x01(\v2\x1f.holdfast.v1.LeaseOwnerLivenessR\bliveness\"A\n" +
 	"\x11JobHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\"z\n" +
@@ -4094,7 +4217,13 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06leases\x18\x02 \x03(\v2\x15.holdfast.v1.JobLeaseR\x06leases\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x04R\aleaseMs\"R\n" +
 	"\x15HeartbeatJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xc4\x01\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"y\n" +
+	"\x12ReclaimJobsRequest\x12.\n" +
+	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x123\n" +
+	"\x04dead\x18\x02 \x03(\v2\x1f.holdfast.v1.LeaseOwnerLivenessR\x04dead\"n\n" +
+	"\x13ReclaimJobsResponse\x129\n" +
+	"\aholders\x18\x01 \x03(\v2\x1f.holdfast.v1.LeaseOwnerLivenessR\aholders\x12\x1c\n" +
+	"\treclaimed\x18\x02 \x01(\rR\treclaimed\"\xc4\x01\n" +
 	"\n" +
 	"JobFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
@@ -4314,7 +4443,7 @@ func file_holdfast_v1_jobs_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(JobCallType)(0),              // 0: holdfast.v1.JobCallType
 	(JobTraceEventType)(0),        // 1: holdfast.v1.JobTraceEventType
@@ -4333,116 +4462,123 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*JobAttemptStatus)(nil),      // 14: holdfast.v1.JobAttemptStatus
 	(*HeartbeatJobsRequest)(nil),  // 15: holdfast.v1.HeartbeatJobsRequest
 	(*HeartbeatJobsResponse)(nil), // 16: holdfast.v1.HeartbeatJobsResponse
-	(*JobFailure)(nil),            // 17: holdfast.v1.JobFailure
-	(*JobStepFailure)(nil),        // 18: holdfast.v1.JobStepFailure
-	(*JobInterruption)(nil),       // 19: holdfast.v1.JobInterruption
-	(*JobSpawn)(nil),              // 20: holdfast.v1.JobSpawn
-	(*JobVersion)(nil),            // 21: holdfast.v1.JobVersion
-	(*JobPermit)(nil),             // 22: holdfast.v1.JobPermit
-	(*JobSettlement)(nil),         // 23: holdfast.v1.JobSettlement
-	(*JobRelease)(nil),            // 24: holdfast.v1.JobRelease
-	(*JobPrompt)(nil),             // 25: holdfast.v1.JobPrompt
-	(*JobRecord)(nil),             // 26: holdfast.v1.JobRecord
-	(*JobOffer)(nil),              // 27: holdfast.v1.JobOffer
-	(*JobWait)(nil),               // 28: holdfast.v1.JobWait
-	(*JobRetainedWait)(nil),       // 29: holdfast.v1.JobRetainedWait
-	(*JobWaitChanges)(nil),        // 30: holdfast.v1.JobWaitChanges
-	(*JobAdvance)(nil),            // 31: holdfast.v1.JobAdvance
-	(*AdvanceJobsRequest)(nil),    // 32: holdfast.v1.AdvanceJobsRequest
-	(*AdvanceJobsResponse)(nil),   // 33: holdfast.v1.AdvanceJobsResponse
-	(*JobFinish)(nil),             // 34: holdfast.v1.JobFinish
-	(*FinishJobsRequest)(nil),     // 35: holdfast.v1.FinishJobsRequest
-	(*FinishJobsResponse)(nil),    // 36: holdfast.v1.FinishJobsResponse
-	(*JobSchedule)(nil),           // 37: holdfast.v1.JobSchedule
-	(*ScheduleJobsRequest)(nil),   // 38: holdfast.v1.ScheduleJobsRequest
-	(*ScheduleJobsResponse)(nil),  // 39: holdfast.v1.ScheduleJobsResponse
-	(*JobWorkflowHandler)(nil),    // 40: holdfast.v1.JobWorkflowHandler
-	(*JobError)(nil),              // 41: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 42: holdfast.v1.StoredValue
-	(*JobTurns)(nil),              // 43: holdfast.v1.JobTurns
-	(*Label)(nil),                 // 44: holdfast.v1.Label
-	(*JobWorkflowAttempt)(nil),    // 45: holdfast.v1.JobWorkflowAttempt
-	(*FailureLink)(nil),           // 46: holdfast.v1.FailureLink
-	(*ErrorDetail)(nil),           // 47: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 48: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 49: holdfast.v1.JobSpec
-	(*Amount)(nil),                // 50: holdfast.v1.Amount
-	(*LargeValue)(nil),            // 51: holdfast.v1.LargeValue
-	(*JobWorkflowEnd)(nil),        // 52: holdfast.v1.JobWorkflowEnd
-	(ScheduleOverlap)(0),          // 53: holdfast.v1.ScheduleOverlap
+	(*ReclaimJobsRequest)(nil),    // 17: holdfast.v1.ReclaimJobsRequest
+	(*ReclaimJobsResponse)(nil),   // 18: holdfast.v1.ReclaimJobsResponse
+	(*JobFailure)(nil),            // 19: holdfast.v1.JobFailure
+	(*JobStepFailure)(nil),        // 20: holdfast.v1.JobStepFailure
+	(*JobInterruption)(nil),       // 21: holdfast.v1.JobInterruption
+	(*JobSpawn)(nil),              // 22: holdfast.v1.JobSpawn
+	(*JobVersion)(nil),            // 23: holdfast.v1.JobVersion
+	(*JobPermit)(nil),             // 24: holdfast.v1.JobPermit
+	(*JobSettlement)(nil),         // 25: holdfast.v1.JobSettlement
+	(*JobRelease)(nil),            // 26: holdfast.v1.JobRelease
+	(*JobPrompt)(nil),             // 27: holdfast.v1.JobPrompt
+	(*JobRecord)(nil),             // 28: holdfast.v1.JobRecord
+	(*JobOffer)(nil),              // 29: holdfast.v1.JobOffer
+	(*JobWait)(nil),               // 30: holdfast.v1.JobWait
+	(*JobRetainedWait)(nil),       // 31: holdfast.v1.JobRetainedWait
+	(*JobWaitChanges)(nil),        // 32: holdfast.v1.JobWaitChanges
+	(*JobAdvance)(nil),            // 33: holdfast.v1.JobAdvance
+	(*AdvanceJobsRequest)(nil),    // 34: holdfast.v1.AdvanceJobsRequest
+	(*AdvanceJobsResponse)(nil),   // 35: holdfast.v1.AdvanceJobsResponse
+	(*JobFinish)(nil),             // 36: holdfast.v1.JobFinish
+	(*FinishJobsRequest)(nil),     // 37: holdfast.v1.FinishJobsRequest
+	(*FinishJobsResponse)(nil),    // 38: holdfast.v1.FinishJobsResponse
+	(*JobSchedule)(nil),           // 39: holdfast.v1.JobSchedule
+	(*ScheduleJobsRequest)(nil),   // 40: holdfast.v1.ScheduleJobsRequest
+	(*ScheduleJobsResponse)(nil),  // 41: holdfast.v1.ScheduleJobsResponse
+	(*JobWorkflowHandler)(nil),    // 42: holdfast.v1.JobWorkflowHandler
+	(*LeaseOwnerLiveness)(nil),    // 43: holdfast.v1.LeaseOwnerLiveness
+	(*JobError)(nil),              // 44: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 45: holdfast.v1.StoredValue
+	(*JobTurns)(nil),              // 46: holdfast.v1.JobTurns
+	(*Label)(nil),                 // 47: holdfast.v1.Label
+	(*JobWorkflowAttempt)(nil),    // 48: holdfast.v1.JobWorkflowAttempt
+	(*FailureLink)(nil),           // 49: holdfast.v1.FailureLink
+	(*ErrorDetail)(nil),           // 50: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 51: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 52: holdfast.v1.JobSpec
+	(*Amount)(nil),                // 53: holdfast.v1.Amount
+	(*LargeValue)(nil),            // 54: holdfast.v1.LargeValue
+	(*JobWorkflowEnd)(nil),        // 55: holdfast.v1.JobWorkflowEnd
+	(ScheduleOverlap)(0),          // 56: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
-	40, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
-	0,  // 2: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	41, // 3: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	42, // 4: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
-	43, // 5: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
-	1,  // 6: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
-	5,  // 7: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	44, // 8: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
-	6,  // 9: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	42, // 10: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
-	7,  // 11: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
-	8,  // 12: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
-	45, // 13: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
-	46, // 14: holdfast.v1.JobAttempt.failure_of:type_name -> holdfast.v1.FailureLink
-	3,  // 15: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	9,  // 16: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
-	6,  // 17: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
-	7,  // 18: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
-	47, // 19: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
-	2,  // 20: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	41, // 21: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
-	6,  // 22: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
-	6,  // 23: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
-	27, // 24: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
-	43, // 25: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
-	3,  // 26: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	5,  // 27: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
-	14, // 28: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	17, // 29: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	48, // 30: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	49, // 31: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	50, // 32: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
-	50, // 33: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
-	18, // 34: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
-	19, // 35: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
-	20, // 36: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
-	21, // 37: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	51, // 38: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	41, // 39: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
-	24, // 40: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
-	23, // 41: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
-	25, // 42: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
-	22, // 43: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
-	25, // 44: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
-	29, // 45: holdfast.v1.JobWaitChanges.added:type_name -> holdfast.v1.JobRetainedWait
-	28, // 46: holdfast.v1.JobWaitChanges.rejected:type_name -> holdfast.v1.JobWait
-	5,  // 47: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	26, // 48: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	28, // 49: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	7,  // 50: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
-	26, // 51: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
-	43, // 52: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
-	30, // 53: holdfast.v1.JobAdvance.wait_changes:type_name -> holdfast.v1.JobWaitChanges
-	31, // 54: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	14, // 55: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	5,  // 56: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	17, // 57: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	51, // 58: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	51, // 59: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
-	52, // 60: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
-	34, // 61: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 62: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	49, // 63: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	53, // 64: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	37, // 65: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	42, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
+	43, // 2: holdfast.v1.JobWorker.liveness:type_name -> holdfast.v1.LeaseOwnerLiveness
+	0,  // 3: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
+	44, // 4: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	45, // 5: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	46, // 6: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
+	1,  // 7: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
+	5,  // 8: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
+	47, // 9: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	6,  // 10: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
+	45, // 11: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	7,  // 12: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
+	8,  // 13: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
+	48, // 14: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
+	49, // 15: holdfast.v1.JobAttempt.failure_of:type_name -> holdfast.v1.FailureLink
+	3,  // 16: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	9,  // 17: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
+	6,  // 18: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
+	7,  // 19: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
+	50, // 20: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	2,  // 21: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
+	44, // 22: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	6,  // 23: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
+	6,  // 24: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
+	29, // 25: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
+	46, // 26: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
+	3,  // 27: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	5,  // 28: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
+	14, // 29: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	3,  // 30: holdfast.v1.ReclaimJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	43, // 31: holdfast.v1.ReclaimJobsRequest.dead:type_name -> holdfast.v1.LeaseOwnerLiveness
+	43, // 32: holdfast.v1.ReclaimJobsResponse.holders:type_name -> holdfast.v1.LeaseOwnerLiveness
+	19, // 33: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
+	51, // 34: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	52, // 35: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	53, // 36: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
+	53, // 37: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
+	20, // 38: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
+	21, // 39: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
+	22, // 40: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
+	23, // 41: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
+	54, // 42: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	44, // 43: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	26, // 44: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
+	25, // 45: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
+	27, // 46: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
+	24, // 47: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
+	27, // 48: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
+	31, // 49: holdfast.v1.JobWaitChanges.added:type_name -> holdfast.v1.JobRetainedWait
+	30, // 50: holdfast.v1.JobWaitChanges.rejected:type_name -> holdfast.v1.JobWait
+	5,  // 51: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	28, // 52: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	30, // 53: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 54: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	28, // 55: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
+	46, // 56: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
+	32, // 57: holdfast.v1.JobAdvance.wait_changes:type_name -> holdfast.v1.JobWaitChanges
+	33, // 58: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 59: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 60: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	19, // 61: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	54, // 62: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	54, // 63: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	55, // 64: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
+	36, // 65: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 66: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	52, // 67: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	56, // 68: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	39, // 69: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -4454,6 +4590,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	file_holdfast_v1_jobs_client_proto_init()
 	file_holdfast_v1_jobs_workflows_proto_init()
 	file_holdfast_v1_large_value_proto_init()
+	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()
 	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_jobs_worker_proto_msgTypes[3].OneofWrappers = []any{}
@@ -4461,9 +4598,9 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	file_holdfast_v1_jobs_worker_proto_msgTypes[8].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[11].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[15].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[22].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[23].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[17].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[24].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[25].OneofWrappers = []any{
 		(*JobRecord_Result)(nil),
 		(*JobRecord_Failure)(nil),
 		(*JobRecord_Interrupted)(nil),
@@ -4482,8 +4619,8 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Canceled)(nil),
 		(*JobRecord_Continued)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[24].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[31].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[26].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[33].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
@@ -4492,14 +4629,14 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobFinish_LargeNextInput)(nil),
 		(*JobFinish_Unstarted)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[34].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_worker_proto_rawDesc), len(file_holdfast_v1_jobs_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -196,6 +196,7 @@ var rowsOfCalls = map[string]row{
 	"HeartbeatJobs":     {Roles: apps, Repeatable: true},
 	"AdvanceJobs":       {Roles: apps, Repeatable: true},
 	"FinishJobs":        {Roles: apps, Repeatable: true},
+	"ReclaimJobs":       {Roles: apps, Repeatable: true},
 	"ScheduleJobs":      {Roles: apps, Repeatable: true},
 	"SkipTime":          {Repeatable: true},
 

@@ -69,9 +69,28 @@ func checkWorker(worker *pb.JobWorker) error {
 		return rules.ValidateCount("worker.workflows", count, registry.MaxClaimKinds)
 	}
 	kinds, workflows := declaredBy(worker, rules.WorkflowFormat)
+	_, livenessErr := livenessOf("worker.liveness", worker.GetLiveness())
 	return cmp.Or(rules.ValidateID("worker.id", worker.GetId()), rules.ValidateCount("worker.kinds", len(kinds), registry.MaxClaimKinds),
 		rules.ValidateWorkflows("worker.workflows", workflows, kinds),
-		rules.ValidateHandlerVersions("worker.handler_versions", handlerVersionsOf(worker), worker.GetKinds()))
+		rules.ValidateHandlerVersions("worker.handler_versions", handlerVersionsOf(worker), worker.GetKinds()), livenessErr)
+}
+
+// ownerOf returns the identity of a worker that has passed checkWorker. All calls must use it, because
+// the list of workers and the isolation of crashes tell workers apart by their host and PID too.
+func ownerOf(worker *pb.JobWorker, incarnation string) registry.LeaseOwnerIdentity {
+	liveness, _ := livenessOf("worker.liveness", worker.Liveness)
+	return registry.LeaseOwnerIdentity{OwnerID: worker.Id, IncarnationID: incarnation, Liveness: liveness}
+}
+
+func livenessOf(field string, m *pb.LeaseOwnerLiveness) (registry.LeaseOwnerLiveness, error) {
+	if m == nil {
+		return registry.LeaseOwnerLiveness{}, nil
+	}
+	liveness, err := wire.LeaseOwnerLivenessFromPB(m)
+	if err != nil {
+		return liveness, invalid(field+".kind", "%s.kind %d is not known", field, m.GetKind())
+	}
+	return liveness, rules.ValidateLiveness(field, liveness)
 }
 
 func handlerVersionsOf(worker *pb.JobWorker) (versions []registry.HandlerVersion) {
@@ -92,7 +111,7 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 	if err := s.checkFormat(ctx); err != nil {
 		return nil, err
 	}
-	owner := registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: in.PollId}
+	owner := ownerOf(in.Worker, in.PollId)
 	if s.repeated.overtakes(ctx, owner, in.Repeat) {
 		return nil, nil
 	}
@@ -284,7 +303,7 @@ func (s *Service) HeartbeatJobs(ctx context.Context, in *pb.HeartbeatJobsRequest
 	format, err := s.formatFor(ctx, in.Worker)
 	if kinds, _ := declaredBy(in.Worker, format); err == nil && len(kinds) > 0 {
 		err = s.node.ReportWorker(ctx, registry.WorkerReport{
-			Owner: registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: "heartbeat"},
+			Owner: ownerOf(in.Worker, "heartbeat"),
 			Kinds: kinds, Host: in.Worker.Host, Version: in.Worker.Version, Slots: in.Worker.Slots, Hung: in.Worker.Hung,
 		})
 	}

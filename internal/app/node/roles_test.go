@@ -41,7 +41,7 @@ const allowedRoles = `
 	StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa
 
 	SubmitJobs:aku GetJob:oaksvu AwaitJob:oaksvu AwaitJobs:oaksvu SignalJob:aksu SignalOrSubmitJob:aku AnswerJob:aksup CancelJob:aks RetryJob:ak
-	PollJobs:ak ReadJournal:ak HeartbeatJobs:ak AdvanceJobs:ak FinishJobs:ak ScheduleJobs:ak SkipTime:
+	PollJobs:ak ReadJournal:ak HeartbeatJobs:ak AdvanceJobs:ak FinishJobs:ak ReclaimJobs:ak ScheduleJobs:ak SkipTime:
 	WriteStreams:ak ReadStream:oaksvu CreateStreamToken:aku BeginUpload:aku UploadValue:aku ReadValue:oaksvu
 	WatchEvents:oaksvu WatchChanges:oa
 

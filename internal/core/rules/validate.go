@@ -138,7 +138,11 @@ func ValidateOwner(field string, o registry.LeaseOwnerIdentity) error {
 	if err := cmp.Or(ValidateID(field+".owner_id", o.OwnerID), ValidateID(field+".incarnation_id", o.IncarnationID)); err != nil {
 		return err
 	}
-	live, at := o.Liveness, field+".liveness"
+	return ValidateLiveness(field+".liveness", o.Liveness)
+}
+
+// ValidateLiveness checks the liveness in the field at.
+func ValidateLiveness(at string, live registry.LeaseOwnerLiveness) error {
 	switch live.Kind {
 	case 0, registry.LivenessOpaque:
 		return nil

@@ -40,6 +40,7 @@ const (
 	MaxSubmitted   = 1000   // jobs
 	MaxAwaited     = 64     // jobs, few because a client resends the unfinished ones after each response
 	MaxLeases      = 1000   // in a heartbeat
+	MaxHolders     = 1000   // in a request or response of ReclaimJobs
 	MaxAttempts    = 256    // that advance or finish
 	MaxRecords     = 1000   // of one attempt
 	MaxInputs      = 90     // of one write of a workflow, which has to fit into a batch

@@ -75,6 +75,7 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.ProcessRegistration.limit_keys":    {registry.MaxLimitKeys, registry.CodeTooLarge},
 	"holdfast.v1.QuestionFilter.labels":             {registry.MaxLabels, registry.CodeTooLarge},
 	"holdfast.v1.RaiseBudgetRequest.add":            {registry.MaxUnits, registry.CodeTooLarge},
+	"holdfast.v1.ReclaimJobsRequest.dead":           {rules.MaxHolders, registry.CodeTooLarge},
 	"holdfast.v1.ReportWorkerRequest.kinds":         {registry.MaxClaimKinds, registry.CodeTooLarge},
 	"holdfast.v1.Rerun.names":                       {registry.MaxRerunNames, registry.CodeTooLarge},
 	"holdfast.v1.ScheduleJobsRequest.schedules":     {rules.MaxDeclared, registry.CodeTooLarge},
