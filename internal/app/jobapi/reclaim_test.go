@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -200,7 +201,7 @@ func TestLiveness_WorkerIsListedOnce(t *testing.T) {
 func TestLiveness_GoWorkerRecoversTheJob(t *testing.T) {
 	predecessor := local(liveness.Self())
 	if predecessor.Kind != registry.LivenessLocalProcess {
-		t.Skip("this system has no proof of death")
+		prereqtest.Missing(t, "this system has no proof of death")
 	}
 	predecessor.ProcessStart = "0"
 	a := start(t, 1, nil)
