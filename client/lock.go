@@ -28,6 +28,8 @@ import (
 // otherwise stay taken for up to a TTL afterwards. A [Client] repeats a failed release in the
 // background.
 //
+// In a workflow, take the lock inside a step, or give the job a serial key instead.
+//
 // ttl and opts are as for [Client.Claim]. Only Lock takes [WithMaxWait], [WithOwnerName], [WithTemporary],
 // [WithKind] and [WithSlots]. ctx is also the parent of [Lease.Context], so its deadline
 // limits the work as well as the wait. A lease that is granted after ctx is done is released in
@@ -43,6 +45,7 @@ func Lock(ctx context.Context, r registry.Registry, name string, ttl time.Durati
 	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err, options.lock.check()); err != nil {
 		return nil, err
 	}
+	locks.RunGuard(ctx)
 	// One request ID cannot serve several claims, and a stale read could hide a release.
 	ctx = registry.WithReadLevel(withoutRequestID(ctx), registry.Linearizable)
 	waiting, stop := context.WithCancel(ctx)

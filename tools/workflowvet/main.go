@@ -31,6 +31,7 @@ var (
 		regexp.MustCompile(`^context\.AfterFunc|(sync\.Wait|errgroup\.)Group\).*Go$`): "use work.Go or work.Map",
 		regexp.MustCompile(`^(math|crypto)/rand(/v2)?\.([^N]|N$|Norm)`):               "get random numbers in a step",
 		regexp.MustCompile(`(^|/)uuid(/v\d)?\.New(String|Random|UUID|V[1467])?$`):     "create the ID in a step",
+		regexp.MustCompile(holdfast + `client\.Lock$`):                                "take the lock inside a step, or give the job a serial key",
 	}
 )
 

@@ -87,7 +87,7 @@ const (
 	// returned, or its workflow has given it up. Or a task keeps waiting after its workflow has ended.
 	WarningStepHung = "step_hung"
 	// WarningWorkflowBlocked means that the code of a workflow has run for seconds without waiting for
-	// a call.
+	// a call. Or in Go, it has taken a lock outside a step.
 	WarningWorkflowBlocked = "workflow_blocked"
 	// WarningWorkflowReplays means that one worker has replayed over 10,000 calls of a workflow.
 	WarningWorkflowReplays = "workflow_replays"

@@ -199,8 +199,8 @@ var groups = []group{{
 		remedy: "Make the function obey its context or signal, and give the job an attempt timeout",
 	}, {
 		name:   "workflow_blocked",
-		cause:  "the code of a workflow has run for seconds without waiting for a call",
-		remedy: "In Python and Go, the worker's log has the stack. Move blocking calls and long computations into a step",
+		cause:  "the code of a workflow has run for seconds without waiting for a call. Or in Go, it has taken a lock outside a step",
+		remedy: "In Python and Go, the worker's log has the stack. Move blocking calls and long computations into a step. Take a lock inside a step, or give the job a serial key",
 	}, {
 		name:   "workflow_replays",
 		cause:  "one worker has replayed over 10,000 calls of a workflow",

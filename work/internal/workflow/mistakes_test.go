@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -221,6 +222,36 @@ func TestMistake_CausesWarning(t *testing.T) {
 		})
 		x.completes("")
 		x.contains(x.warnings(), "workflow_blocked", x.markedLine(), "work.Timer")
+	})
+	inBubble(t, "lock", func(x *fixture) {
+		x.start(sequence(func(ctx context.Context, f *flow) error {
+			_, lock := f.here(), mustLock(client.Lock(ctx, x.r, "lock", time.Minute))
+			return lock.Release(ctx)
+		}, receive("go")))
+		x.awaitSuspension()
+		x.signal("go", "gone")
+		x.completes("gone")
+		x.contains(x.warnings(), "workflow_blocked", x.markedLine(), "inside a step", "serial key")
+		x.equal("the number of warnings after a replay", len(x.warnings()), "1")
+	})
+}
+
+func mustLock(lock *client.Lease, err error) *client.Lease {
+	if err != nil {
+		panic(err)
+	}
+	return lock
+}
+
+func TestLock_InAStepIsNoMistake(t *testing.T) {
+	inBubble(t, "step", func(x *fixture) {
+		x.start(func(ctx context.Context, f *flow) error {
+			return errOf(work.Do(ctx, f.run, "locked", func(ctx context.Context) (any, error) {
+				return nil, mustLock(client.Lock(ctx, x.r, "lock", time.Minute)).Release(ctx)
+			}))
+		})
+		x.completes("")
+		x.equal("warnings", x.warnings(), "[]")
 	})
 }
 

@@ -62,10 +62,14 @@ func inspectStack() (inBranch, panicking bool) {
 	return false, false
 }
 
-// CallerLine returns the file and line from which the application has called package work.
+// CallerLine returns the file and line from which the application has called package work or taken a lock.
 func CallerLine() string {
 	work := strings.TrimSuffix(reflect.TypeFor[branch]().PkgPath(), "/internal/workflow")
-	ours := []string{work + ".", work + "/worksql.", work + "/internal/workflow.", work + "/internal/leasing.", "runtime."}
+	module := strings.TrimSuffix(work, "/work")
+	ours := []string{
+		work + ".", work + "/worksql.", work + "/internal/workflow.", work + "/internal/leasing.",
+		module + "/client.", module + "/internal/core/locks.", "runtime.",
+	}
 	var callers [32]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers[:])])
 	for more := true; more; {

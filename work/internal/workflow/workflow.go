@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -90,7 +91,7 @@ func (w *Workflow) attempt() *Attempt { return w.owner.Load() }
 
 // start runs turn 0.
 func (w *Workflow) start(ctx context.Context) {
-	w.root, w.cancelRoot = context.WithCancelCause(context.WithoutCancel(ctx))
+	w.root, w.cancelRoot = context.WithCancelCause(locks.WithGuard(context.WithoutCancel(ctx), w.warnOfLock))
 	var value any
 	run := func() (err error) {
 		value, err = w.attempt().Main(w.root)
@@ -232,6 +233,15 @@ func failure(code, format string, args ...any) error {
 func (w *Workflow) warn(code, format string, args ...any) {
 	if !w.Replaying() {
 		w.warnings = append(w.warnings, journal.Error{Code: code, Message: fmt.Sprintf(format, args...)})
+	}
+}
+
+// warnOfLock does not leave the warning to the end of the turn, which the wait for the lock may prevent.
+func (w *Workflow) warnOfLock() {
+	const problem = "workflow code takes a lock at %s, which blocks the workflow, and which each replay takes again: " +
+		"take it inside a step, or give the job a serial key"
+	if InBranch() && !w.Replaying() {
+		w.attempt().host.Warn(rules.WarningWorkflowBlocked, fmt.Sprintf(problem, CallerLine()))
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worksql"
 )
@@ -60,6 +61,7 @@ func (s shop) wrong(ctx context.Context, run *work.Run, items map[string]int) (a
 	cryptorand.Text()                                                       // want random numbers
 	uuid.NewString()                                                        // want create the ID in a step
 	context.WithTimeout(ctx, time.Hour)                                     // want work.WithTimeout
+	client.Lock(ctx, nil, "lock", time.Minute)                              // want inside a step, or give the job a serial key
 	new(sync.WaitGroup).Go(func() {})                                       // want work.Go
 	billing.Ledger[int]{}.Stamp()                                           // want billing.Stamp, which at billing.go:15 uses time.Now: use Run.Now
 	billing.Call(func() { time.Now() })                                     // want time.Now
