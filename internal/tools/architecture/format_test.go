@@ -25,7 +25,7 @@ var reached = map[string]string{
 	"secrets are compared in constant time by reads alone":       `crypto/subtle`,
 
 	"numbers of words and codes are never changed: registry.TestWordsKeepTheirNumbers, and the catalogue": `
-		Rerunnable=1 OwnerBound=2 ExternallyOwned=3 FencingRequired=2 StateRunning=1 StateCompleted=2 StateFailed=3 StateCancelled=4 StateAbandoned=5 StatusRunning=1 VerdictDead=2 CausalProcess=4
+		Rerunnable=1 OwnerBound=2 ExternallyOwned=3 FencingRequired=2 StateRunning=1 StateCompleted=2 StateFailed=3 StateCancelled=4 StateAbandoned=5 StatusRunning=1 VerdictDead=2 CausalProcess=4 LivenessLocalProcess=2
 		ChangeRegistered=1 ChangeAppended=2 ChangeEnded=3 ChangeStarted=4 ChangeExternalRef=5 ChangeAbandonRequested=6 ChangeWait=7
 		ChangeLease=8 ChangeLeaseExtended=9 ChangeGrant=10 ChangeAck=11 ChangeWakeTarget=12 ChangePruned=13 ChangeUpdated=14
 		CodeInvalidArgument=1 CodeNotFound=2 CodeAlreadyExists=3 CodeTerminal=4 CodeUndeclaredEvent=5 CodeMissingReplayKey=6
