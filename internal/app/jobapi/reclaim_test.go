@@ -73,12 +73,13 @@ func TestReclaimJobs_RecoversOnlyTheDeadHolder(t *testing.T) {
 	running := []attempt{a.startAs(successor, "b", ""), a.startAs(self, "c", ""), a.startAs(otherHost, "d", ""), a.startAs(otherBoot, "e", "")}
 	a.submit("opaque", "")
 	running = append(running, a.poll())
-	lock, err := a.registry.AcquireLock(t.Context(), registry.LockRequest{Name: "lock", Owner: dead.owner(), TTLMs: 600_000, Register: true})
+	locker := onHost(9, "400")
+	lock, err := a.registry.AcquireLock(t.Context(), registry.LockRequest{Name: "lock", Owner: locker.owner(), TTLMs: 600_000, Register: true})
 	check(t, err)
 
 	a.reclaimAs(self).has(`{"holders": [%s, %s], "reclaimed": 0}`, dead, successor)
 	a.call("ReclaimJobs", `{%s, "dead": [%s]}`, worker, dead).has(`{"holders": [], "reclaimed": 0}`)
-	a.reclaimAs(self, dead, self, otherHost, otherBoot).has(`{"holders": [%s], "reclaimed": 2}`, successor)
+	a.reclaimAs(self, dead, self, otherHost, otherBoot, locker).has(`{"holders": [%s], "reclaimed": 2}`, successor)
 	a.reclaimAs(self, dead).has(`{"holders": [%s], "reclaimed": 0}`, successor)
 
 	for _, x := range running {
