@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -17,6 +18,7 @@ from holdfast_sdk import JobFailedError, Transcript, Worker
 from holdfast_sdk.testing import _free_ports, find_binary
 
 needs_311 = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs Python 3.11")
+needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 both_sorts = pytest.mark.parametrize("sort", ["job", pytest.param("workflow", marks=needs_311)])
 both_modes = pytest.mark.parametrize("version", [None, 1], ids=["lenient", "strict"])
 
@@ -109,6 +111,18 @@ def running(app, **options):
         finally:
             worker.stop()
             serving.result()
+
+
+@contextlib.contextmanager
+def lock_program(program, url, name):
+    """Runs a function of lock_program.py in a process of its own."""
+    command = [sys.executable, Path(__file__).with_name("lock_program.py"), program, url, name]
+    pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+    with subprocess.Popen(command, text=True, **pipes) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
 
 
 class Nodes(contextlib.AbstractContextManager):

@@ -107,3 +107,13 @@ def import_failed(run: SyncRun, failed: FailedJob[int]) -> None:
 def name_a_failure_handler(ordinary: JobDefinition[None, None]) -> None:
     Submission("import", 1, on_failure=import_failed)
     Submission("import", 1, on_failure=ordinary)  # type: ignore[arg-type]
+
+
+async def locks() -> None:
+    async with app.lock("locks/a", ttl=5, max_wait=None) as lock:
+        assert_type(lock.fencing_token, int)
+    with app.sync.lock("locks/a", slots=2) as lock:
+        assert_type(lock.slot, int)
+    async for changed in app.observe_locks(prefix="locks/"):
+        assert_type(changed[0].holder, str | None)
+    app.lock("locks/a", timeout=1)  # type: ignore[call-arg]

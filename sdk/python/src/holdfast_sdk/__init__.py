@@ -4,6 +4,7 @@ from . import _pickles
 from ._client.client import Submission, SyncClient
 from ._client.limits import LimitStatus, Pause
 from ._client.listing import QueueStatus
+from ._client.locks import Lock, LockStatus, LockWaiter
 from ._client.schedules import ScheduleStatus
 from ._engine.run import Run
 from ._engine.sync_run import SyncRun
@@ -11,6 +12,8 @@ from ._engine.waits import Future
 from ._errors import (
     ClusterError,
     JobFailedError,
+    LockBusyError,
+    LockLostError,
     PauseKey,
     PermanentError,
     RetryableError,
@@ -41,6 +44,11 @@ __all__ = [
     "JobOptions",
     "JobView",
     "LimitStatus",
+    "Lock",
+    "LockBusyError",
+    "LockLostError",
+    "LockStatus",
+    "LockWaiter",
     "LogHandler",
     "OpenQuestion",
     "OpenWait",

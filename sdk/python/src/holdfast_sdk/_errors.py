@@ -87,6 +87,32 @@ class JobFailedError(Exception):
         return f"job {self.job_id} finished as {self.state}: {self.code}: {self.message}"
 
 
+class LockBusyError(Exception):
+    """A lock has not become available within `max_wait`.
+
+    `holder` is the owner that has it, or None if it is free but other waiters are ahead.
+    """
+
+    def __init__(self, name: str, holder: str | None) -> None:
+        super().__init__(name, holder)
+        self.name, self.holder = name, holder
+
+    def __str__(self) -> str:
+        why = "other waiters are ahead" if self.holder is None else f"{self.holder!r} holds it"
+        return f"lock {self.name!r} is busy: {why}"
+
+
+class LockLostError(Exception):
+    """A lock is no longer held, so another owner may have it. The work under it must stop."""
+
+    def __init__(self, name: str, message: str) -> None:
+        super().__init__(name, message)
+        self.name, self.message = name, message
+
+    def __str__(self) -> str:
+        return f"lock {self.name!r} is no longer held: {self.message}"
+
+
 class StepError(Exception):
     """The recorded failure of a step, question or child, which every replay raises again.
 

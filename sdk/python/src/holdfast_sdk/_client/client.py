@@ -41,6 +41,7 @@ from .._values.round_trip import check_foreign, log_once
 from . import repair
 from .limits import Limits, SyncLimits
 from .listing import JobFilter, QueueStatus, job_message, list_jobs, queue_of
+from .locks import Lock, LockObserver, LockOptions, LockStatus, lock_listing
 from .schedules import Schedules, SyncSchedules
 
 _DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
@@ -291,6 +292,30 @@ class Client:
         """Counts the unfinished jobs of each kind that has any."""
         counts = (await self._call("WorkCounts"))["counts"]
         return {count["kind"]: queue_of(count) for count in counts}
+
+    def lock(self, name: str, **options: Unpack[LockOptions]) -> Lock:
+        """Returns a distributed lock, which `async with` or `with` waits for and holds.
+
+        Waiters get it in the order of their arrival, and keep waiting during an outage. It also
+        excludes the other tasks and threads of this program, and is not reentrant. Locks and jobs
+        share one set of IDs, so give the name a prefix, such as "locks/". It needs Holdfast 0.7.
+        """
+        return Lock(self._registry, name, options)
+
+    def list_locks(
+        self, *, name: str = "", prefix: str = "", held: bool = False
+    ) -> AsyncIterator[LockStatus]:
+        """Yields the locks and slots that match all arguments, by name, with their waiters."""
+        return lock_listing(self._registry(), name, prefix, held).stream()
+
+    def observe_locks(self, *, name: str = "", prefix: str = "") -> AsyncIterator[list[LockStatus]]:
+        """Yields the held locks that match, even if none, and then those whose holder has changed.
+
+        A lock that has become free has no `holder`, and no status has waiters. An observer outlasts
+        outages. It may skip states, but never goes back to an earlier one. What it yields may be
+        outdated, so only holding a lock proves that a program leads.
+        """
+        return LockObserver(self._registry(), name, prefix).stream()
 
     async def result(
         self,
@@ -607,6 +632,17 @@ class SyncClient:
 
     def queues(self) -> dict[str, QueueStatus]:
         return io.block_on(self._client.queues())
+
+    def lock(self, name: str, **options: Unpack[LockOptions]) -> Lock:
+        return self._client.lock(name, **options)
+
+    def list_locks(
+        self, *, name: str = "", prefix: str = "", held: bool = False
+    ) -> Iterator[LockStatus]:
+        return iter(lock_listing(self._client._registry(), name, prefix, held))
+
+    def observe_locks(self, *, name: str = "", prefix: str = "") -> Iterator[list[LockStatus]]:
+        return iter(LockObserver(self._client._registry(), name, prefix))
 
     def result(
         self,

@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import math
 import os
+import random
 import secrets
 from collections.abc import Callable
 from typing import Any
@@ -13,9 +14,9 @@ import aiohttp
 
 from .. import codes
 from .._errors import ClusterError
-from .._runtime import io
+from .._runtime import io, liveness
 from .._runtime.io import log, now
-from .._transport.transport import Transport, backoffs, delay_after
+from .._transport.transport import REQUEST_SECONDS, Transport, backoffs, delay_after
 from .._values.codec import Message, dumps, milliseconds
 
 _MAX_HEARTBEAT_LEASES = 1000
@@ -28,6 +29,10 @@ _PARTIAL_POLL_SECONDS = 1
 _MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied", "TooLarge")
 # How a node of 0.4.0 rejects workflows: in JSON, and in a request that a newer node has forwarded.
 _WORKFLOWS_UNKNOWN = ("worker.workflows: unknown field", "field 9 of JobWorker")
+_LIVENESS_UNKNOWN = ("worker.liveness: unknown field", "field 10 of JobWorker")
+_SWEEP_SECONDS = 10
+_REAP_SECONDS = 1
+"""A worker's predecessor counts as alive until it has been reaped, so the second sweep is early."""
 
 
 def _ignore() -> None:
@@ -96,6 +101,10 @@ def _without_workflows(worker: Message) -> Message:
     return {key: value for key, value in worker.items() if key != "workflows"}
 
 
+def _rejects_liveness(error: ClusterError) -> bool:
+    return any(text in error.message for text in _LIVENESS_UNKNOWN)
+
+
 class Leases:
     def __init__(
         self, transport: Transport, worker: Message, versions: list[Message], ttl: float
@@ -114,6 +123,8 @@ class Leases:
         self.traced = False
         """The cluster has storage format 4, so its nodes accept `hung` and `prefetch`."""
         self._reported_hung = self.hung = 0
+        self.reclaims = False
+        """The worker sends its liveness, and reports the dead workers on its host."""
 
     def forget(self, lease: Lease) -> None:
         lease.on_change = _ignore
@@ -184,6 +195,18 @@ class Leases:
         return True
 
     async def _send(self, method: str, request: Message, timeout: float) -> Message:
+        """Sends a request with the worker's liveness, unless a node of 0.6.0 rejects that."""
+        if self.reclaims and (own := liveness.own()):
+            worker = request["worker"] | {"liveness": own}
+            try:
+                return await self._send_workflows(method, request | {"worker": worker}, timeout)
+            except ClusterError as error:
+                if not _rejects_liveness(error):
+                    raise
+                self._stop_reclaiming()
+        return await self._send_workflows(method, request, timeout)
+
+    async def _send_workflows(self, method: str, request: Message, timeout: float) -> Message:
         """Sends a poll or heartbeat, and repeats it without workflows for a node of 0.4.0.
 
         Every request tries them first, so that no job starts as a plain one after an upgrade.
@@ -216,7 +239,44 @@ class Leases:
 
     async def keep(self) -> None:
         """Sends heartbeats, and notices expired leases, until it is canceled."""
-        await asyncio.gather(self._send_heartbeats(), self._watch_clock())
+        await asyncio.gather(self._send_heartbeats(), self._watch_clock(), self._reclaim_jobs())
+
+    async def _reclaim_jobs(self) -> None:
+        pause: float = _REAP_SECONDS
+        delays = backoffs(_SWEEP_SECONDS)
+        while self.reclaims:
+            try:
+                await self._sweep()
+            except ClusterError as error:
+                if error.code == "Unsupported" or _rejects_liveness(error):
+                    self._stop_reclaiming()
+                else:
+                    self._warn("failed to reclaim the jobs of dead workers", error)
+                await asyncio.sleep(delay_after(error, delays))
+            else:
+                await asyncio.sleep(pause)
+                pause, delays = _SWEEP_SECONDS * random.uniform(0.5, 1.5), backoffs(_SWEEP_SECONDS)
+
+    async def _sweep(self) -> None:
+        """Asks who else holds jobs on this host, and reports those that are dead at once."""
+        worker = self._worker | ({"workflows": self._workflows} if self._workflows else {})
+        dead: list[liveness.Liveness] = []
+        while self.reclaims and (own := liveness.own()):
+            request = {"worker": worker | {"liveness": own}, "dead": dead}
+            response = await self._transport.send("ReclaimJobs", dumps(request), REQUEST_SECONDS)
+            if dead and not response["reclaimed"]:  # the cluster does not let this worker have them
+                return
+            dead = [holder for holder in response["holders"] if liveness.is_dead(holder, own)]
+            if not dead:
+                return
+
+    def _stop_reclaiming(self) -> None:
+        if self.reclaims:
+            self.reclaims = False
+            log.warning(
+                "reclaim needs Holdfast 0.7 on every node: upgrade the cluster, and restart this "
+                "worker. Until then, the jobs of a dead worker wait until their leases expire"
+            )
 
     async def _watch_clock(self) -> None:
         while True:

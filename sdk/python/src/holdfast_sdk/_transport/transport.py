@@ -49,6 +49,7 @@ _ACCEPTED = {
     "ListProcesses": "view, large-values",
     "SearchProcesses": "view, large-values",
     "GetProcess": "large-values",
+    "GetProcessLease": "view",  # or the lock's queue would leave gaps for a client that polls
     "RegisterProcess": "large-values",
     "UpdateProcess": "large-values",
     "ContinueProcess": "large-values",
@@ -258,6 +259,8 @@ class Transport:
             message: Message = loads(text)
             if response.status != 200:
                 raise error_of(message)
+            if response.url.name == "GetProcessLease":
+                message = message or {}  # it is null if there is no lease
             self._observe(json.loads(response.headers.get("Holdfast-Answer", "{}")), message)
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
             reason = f"unexpected response with HTTP status {response.status}: {text[:80]!r}"

@@ -71,6 +71,7 @@ class Worker:
         record_arguments: bool = False,
         reuse_threads: bool = False,
         journal_cache_bytes: int = DEFAULT_BYTES,
+        reclaim: bool = False,
     ) -> None:
         """Configures the worker.
 
@@ -98,6 +99,11 @@ class Worker:
         `journal_cache_bytes` is the memory for the journals of suspended jobs, and for workflows
         with `keep_in_memory`, whose local variables are not counted. The default is 64 MiB, and 0
         disables the cache.
+
+        With `reclaim`, the jobs of a dead worker on the same Linux host move at once, as after a
+        restart, if that worker had the option too. Its child processes may still be running. There
+        is no proof of death on other systems or in a restarted container: use a shorter `lease_ttl`
+        there. It needs Holdfast 0.7.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -120,6 +126,7 @@ class Worker:
             valid_flag("tracebacks", tracebacks), valid_flag("record_arguments", record_arguments)
         )
         self._reuse_threads = valid_flag("reuse_threads", reuse_threads)
+        self._reclaim = valid_flag("reclaim", reclaim)
         self._attempts: dict[asyncio.Task[None], _AnyAttempt] = {}
         if max_hung is None:
             # Programs use a single slot as a lock.
@@ -199,6 +206,7 @@ class Worker:
         if self._transport.checking:
             await deploy_check.begin(self._transport, self._app)
         self._leases = Leases(self._transport, worker, versions, self._ttl)
+        self._leases.reclaims = self._reclaim and not self._transport.checking
         self._journals = JournalCache[Kept](self._transport, self._ttl, self._journal_cache_bytes)
         self._extensions = Extensions(self._concurrency)
         self._leftovers = Leftovers(self._transport, self._extensions)

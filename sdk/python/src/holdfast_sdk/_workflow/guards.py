@@ -33,6 +33,7 @@ _EVENTS = {
     "time.sleep": ("time.sleep", "await asyncio.sleep, which is durable"),
     "holdfast.thread": ("a thread", _IN_A_THREAD + _OR_OUTSIDE),
     "holdfast.query": ("a database query", _IN_A_STEP),
+    "holdfast.lock": ("a lock", "take it inside a step, or give the job a serial_key"),
     "holdfast.request": ("a call to the cluster", f"use run.spawn, or {_IN_A_STEP}"),
 }
 # What these packages do for their callers cannot influence a workflow.
