@@ -41,4 +41,4 @@ async def forecast(run: Run, question: str) -> str:
 
 
 if __name__ == "__main__":
-    Worker(app).run()
+    Worker(app, reclaim=True).run()

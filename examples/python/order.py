@@ -42,4 +42,4 @@ if __name__ == "__main__":
         app.sync.signal(job, "approve", True)
         print(app.sync.result(job).payment)
     else:
-        Worker(app).run()
+        Worker(app, reclaim=True).run()

@@ -27,4 +27,4 @@ async def order(run: Run, item: str) -> str:
 
 
 if __name__ == "__main__":
-    Worker(app, lease_ttl=5).run()
+    Worker(app, lease_ttl=5, reclaim=True).run()

@@ -52,4 +52,4 @@ async def write_report(run: Run, _: object) -> str:
 
 if __name__ == "__main__":
     # A short TTL and drain timeout fit more faults into a run.
-    Worker(app, lease_ttl=2, drain_timeout=1).run()
+    Worker(app, lease_ttl=2, drain_timeout=1, reclaim=True).run()

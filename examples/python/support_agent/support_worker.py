@@ -81,4 +81,5 @@ async def save(job: str, reply: Reply) -> None:
 
 
 if __name__ == "__main__":
-    Worker(app, lease_ttl=5).run()  # if it dies, its replies pause until the lease expires
+    # If it dies, its replies pause until it has restarted or the lease has expired.
+    Worker(app, lease_ttl=5, reclaim=True).run()

@@ -4,4 +4,4 @@ from shop import app
 
 from holdfast_sdk import Worker
 
-Worker(app, lease_ttl=5).run()
+Worker(app, lease_ttl=5, reclaim=True).run()
