@@ -25,6 +25,10 @@ _RECLAIM_WAIT_SECONDS = 0.25
 _SESSION_SECONDS = 600
 _FORMAT_SECONDS = 3
 """A new cluster starts in storage format 1, and needs a moment to reach that of temporary locks."""
+_NEEDS_VERSION = "locks need Holdfast 0.7 on every node: upgrade the cluster"
+_NEEDS_FORMAT = (
+    "a temporary lock needs storage format 7: run Holdfast 0.7 on every node, without --hold-format"
+)
 
 
 class LockRequest(NamedTuple):
@@ -66,9 +70,8 @@ def shared_by(transport: Transport) -> Shared:
     return shared
 
 
-def too_old(error: ClusterError, need: str = "locks need Holdfast 0.7") -> ClusterError:
-    message = f"{need} on every node: upgrade the cluster ({error.message})"
-    return ClusterError(error.code, message, error.definite)
+def too_old(error: ClusterError, advice: str = _NEEDS_VERSION) -> ClusterError:
+    return ClusterError(error.code, f"{advice} ({error.message})", error.definite)
 
 
 class Waiter:
@@ -109,8 +112,7 @@ class Waiter:
                     if not self._request.temporary or "unknown method" in error.message:
                         raise too_old(error) from error
                     if now() >= unsupported_at + _FORMAT_SECONDS:
-                        need = "a temporary lock needs storage format 7, and so no --hold-format"
-                        raise too_old(error, f"{need} and Holdfast 0.7") from error
+                        raise too_old(error, _NEEDS_FORMAT) from error
                 elif error.code == "SessionExpired":
                     continue  # with the same incarnation, which finds any earlier grant
                 elif error.code not in _RETRIED or error._field == "state" or not self._left():
