@@ -59,7 +59,7 @@ export default {
     { name: "unknown-directory", from: { path: "^src/.+/", pathNot: inDirectories(directories) }, to: {} },
     { name: "module-has-no-layer", from: { path: "^src/engine/", pathNot: inEngine(engineLayers) }, to: {} },
     { name: "unresolved", from: {}, to: { couldNotResolve: true } },
-    // The build bundles this directory into the source of the worker's thread, and deletes its files.
+    // The build bundles this directory into the sources of the threads, and deletes its files.
     { name: "loads-leasing", from: { pathNot: "^src/leasing/" }, to: { path: "^src/leasing/" } },
     // The SDK has to load without this optional package, which needs Node 22.
     { name: "loads-ai", from: { pathNot: "^src/(ai\\.ts$|agents/)" }, to: { path: "node_modules/ai/" } },

@@ -11,12 +11,17 @@ for (const directory of ["dist", "build"]) rmSync(directory, { recursive: true, 
 const tsc = createRequire(import.meta.url).resolve("typescript/bin/tsc");
 execFileSync(execPath, [tsc, "--project", "tsconfig.build.json"], { stdio: "inherit" });
 
-// The worker thread ships as a string, because an application's bundler would leave a file behind.
+// Each thread ships as a string, because an application's bundler would leave a file behind.
 const node = { platform: "node", target: "node20" };
-const thread = buildSync({ ...node, entryPoints: ["src/leasing/main.ts"], bundle: true, format: "cjs", write: false });
+const threads = {
+  "src/leasing/main.ts": "dist/worker/thread-source.js",
+  "src/leasing/lock-main.ts": "dist/client/lock-thread-source.js",
+};
+for (const [entryPoint, path] of Object.entries(threads)) {
+  const thread = buildSync({ ...node, entryPoints: [entryPoint], bundle: true, format: "cjs", write: false });
+  writeFileSync(path, `export const threadSource = ${JSON.stringify(thread.outputFiles[0].text)};\n`);
+}
 for (const directory of ["dist/leasing", "dist/cjs/leasing"]) rmSync(directory, { recursive: true });
-const threadSource = JSON.stringify(thread.outputFiles[0].text);
-writeFileSync("dist/worker/thread-source.js", `export const threadSource = ${threadSource};\n`);
 
 // Jest and older versions of Node cannot require an ES module. The types exist once, as CommonJS, which both kinds
 // of modules can import. Two declarations of a class with private fields would be incompatible.

@@ -2,6 +2,8 @@ export type { HoldfastOptions, MessageOptions } from "./client/client.js";
 export type { Hooks } from "./client/hooks.js";
 export type { LimitOptions, LimitStatus, Pause, Rate } from "./client/limits.js";
 export type { JobFilter, QueueStatus } from "./client/listing.js";
+export type { Lock, LockOptions } from "./client/lock.js";
+export type { LockFilter, LockStatus } from "./client/lock-status.js";
 export type { ScheduleStatus } from "./client/schedules.js";
 export type { DefinitionOptions, JobDefinition } from "./jobs/definition.js";
 export type { FailedJob } from "./jobs/failure-handler.js";
@@ -31,6 +33,8 @@ export { codes } from "./values/codes.js";
 export {
   HoldfastError,
   JobFailedError,
+  LockBusyError,
+  LockLostError,
   PauseKey,
   PermanentError,
   RetryableError,

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createRequire } from "node:module";
 import { connect } from "node:net";
-import { Holdfast, PermanentError, type Run } from "holdfast-sdk";
+import { Holdfast, LockBusyError, PermanentError, type Run } from "holdfast-sdk";
 import { startCluster } from "holdfast-sdk/testing";
 
 const isNode = !process.versions.bun && !process.versions.deno;
@@ -157,6 +157,21 @@ async function runWorkflows(): Promise<void> {
   }
 }
 
+/** The process has to exit although the thread for locks remains. */
+async function holdLocks(): Promise<void> {
+  const ttlMs = 5000;
+  const token = await app.withLock("locks/smoke", { ttlMs, reclaim: true }, async (lock) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs + 500);
+    lock.check();
+    await assert.rejects(
+      app.withLock("locks/smoke", { maxWaitMs: 0 }, () => assert.fail()),
+      LockBusyError,
+    );
+    return lock.fencingToken;
+  });
+  console.log(await app.withLock("locks/smoke", { maxWaitMs: 0 }, (lock) => lock.fencingToken > token));
+}
+
 async function shutDown(): Promise<void> {
   const job = app.job("draining", { version: 1 }, async () => {
     const terminated = once(process, "SIGTERM");
@@ -183,6 +198,7 @@ async function catchUnhandled(): Promise<void> {
 const modes: Record<string, () => Promise<void>> = {
   jobs: runJobs,
   workflows: runWorkflows,
+  locks: holdLocks,
   shutdown: shutDown,
   rejection: rejectUnhandled,
   caught: catchUnhandled,

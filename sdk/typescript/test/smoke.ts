@@ -35,6 +35,13 @@ test("a workflow replays, and its mistakes are detected", limit, async (t) => {
   assert.equal(code, 0, errors);
 });
 
+test("a lock outlasts a blocked event loop, and does not prevent an exit", limit, async (t) => {
+  const { child, ended } = start(t, "locks", await startNode(t));
+  const output = await text(child.stdout);
+  const { code, errors } = await ended;
+  assert.deepEqual([code, output], [0, "true\n"], errors);
+});
+
 test("SIGTERM shuts a worker down gracefully", limit, async (t) => {
   const { child, ended } = start(t, "shutdown", await startNode(t));
   const lines = [];

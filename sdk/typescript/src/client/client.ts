@@ -18,7 +18,7 @@ import { download, Item, Upload } from "../transport/large.js";
 import { isOverProxyLimit } from "../transport/proxies.js";
 import { checkNames } from "../transport/registry.js";
 import { longPollMs, Sharing, throwIndefinite } from "../transport/sharing.js";
-import { Transport } from "../transport/transport.js";
+import { requestGuard, Transport } from "../transport/transport.js";
 import { type Amounts, checkAmounts } from "../values/amounts.js";
 import { HoldfastError, JobFailedError } from "../values/errors.js";
 import { type Job, jobOf, newJobId } from "../values/job.js";
@@ -29,6 +29,8 @@ import type * as wire from "../values/wire.js";
 import type { Hooks } from "./hooks.js";
 import { Limits } from "./limits.js";
 import { countJobs, type JobFilter, listJobs, type QueueStatus } from "./listing.js";
+import { type Lock, LockHandle, type LockOptions, lockRequest } from "./lock.js";
+import { listLocks, type LockFilter, type LockStatus, observeLocks } from "./lock-status.js";
 import { continueJob, type RestartOptions } from "./repair.js";
 import { Schedules } from "./schedules.js";
 
@@ -44,12 +46,14 @@ export interface MessageOptions extends CallOptions {
   requestId?: string;
 }
 
+type Block<T> = (lock: Lock) => T | PromiseLike<T>;
+
 const maxJobsPerRequest = 1000;
 const maxUploadRounds = 3;
 /** The node acknowledges the submission only after this wait, so a longer one would prolong the uncertainty. */
 const executeWaitMs = 1000;
 
-/** Submits, reads and steers jobs. */
+/** Submits, reads and steers jobs, and takes locks. */
 export class Client {
   /** Sets, reads and pauses concurrency limits and rate limits. */
   readonly limits = new Limits(() => this.transport);
@@ -443,6 +447,41 @@ export class Client {
   /** Requests the cancellation of a job and its children. */
   async cancel(id: string, { reason, signal }: CallOptions & { reason?: string } = {}): Promise<void> {
     await this.transport.call("CancelJob", { job_id: id, reason }, signal);
+  }
+
+  /**
+   * Waits for a distributed lock, runs a block, and releases the lock when that has ended. Waiters get the lock in the
+   * order of their arrival, and outlast an outage. It also excludes the other calls of this process, and is not
+   * reentrant. Locks share their names with the IDs of jobs, so give them a prefix, such as `locks/`.
+   *
+   * If the lock is lost, its signal is aborted, and the call rejects with a `LockLostError` however the block ends.
+   * In a job, take it inside a step: a handler that is suspended in the block may never end it.
+   */
+  withLock<T>(name: string, block: Block<T>): Promise<T>;
+  withLock<T>(name: string, options: LockOptions, block: Block<T>): Promise<T>;
+  async withLock<T>(name: string, second: LockOptions | Block<T> = {}, third?: Block<T>): Promise<T> {
+    const [options, block] = typeof second === "function" ? [{}, second] : [second, third];
+    if (typeof block !== "function") throw new TypeError("withLock needs a function as its last argument");
+    if (requestGuard.blocks?.("a lock", "take it inside a step, or give the jobs a serialKey"))
+      return new Promise(() => undefined);
+    const request = lockRequest(name, options);
+    const { connection } = this.transport;
+    options.signal?.throwIfAborted();
+    return new LockHandle(request, this.logger, options.signal).run(connection, block);
+  }
+
+  /** Yields the locks and slots that match, by name, with their holders and waiters. `held` omits the free ones. */
+  listLocks(filter: LockFilter & CallOptions & { held?: boolean } = {}): AsyncGenerator<LockStatus, void, undefined> {
+    return listLocks(this.transport, filter);
+  }
+
+  /**
+   * Yields the held locks that match, even if there are none, and then each group of locks whose holder has changed.
+   * A lock that has become free, also by expiry, has no `holder`. It outlasts outages, and may skip states, but never
+   * goes back to an earlier one. What it yields may be outdated, so only `withLock` proves that a process leads.
+   */
+  observeLocks(filter: LockFilter & CallOptions = {}): AsyncGenerator<LockStatus[], void, undefined> {
+    return observeLocks(this.transport, this.logger, filter);
   }
 }
 

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
+import { type Liveness, ownLiveness } from "../runtime/liveness.js";
 import type { Logger } from "../runtime/logger.js";
 import { type FromThread, perTurn, type ThreadConfig } from "../transport/channel.js";
 import { isTransient, requestTimeoutMs, Transport } from "../transport/transport.js";
@@ -9,8 +10,9 @@ import { describe } from "../values/failure.js";
 const repeatWarningMs = 10_000;
 /** How a node of 0.4.0 rejects workflows: in JSON, and in a request that a newer node has forwarded. */
 const workflowsUnknown = /worker\.workflows: unknown field|field 9 of JobWorker/;
+const livenessUnknown = /worker\.liveness: unknown field|field 10 of JobWorker/;
 
-type Body = { worker?: ThreadConfig["worker"]; wait_ms?: number };
+type Body = { worker?: ThreadConfig["worker"] & { liveness?: Liveness }; wait_ms?: number };
 
 /** The thread's links to the cluster and to the worker that started it. */
 export class Link implements Logger {
@@ -25,12 +27,14 @@ export class Link implements Logger {
   hung = 0;
   /** The latest attempt has come from a cluster with storage format 4, whose nodes know `hung` and `prefetch`. */
   traced = false;
+  /** It is undefined unless the worker reclaims. */
+  liveness = this.config.reclaim ? ownLiveness() : undefined;
   readonly #warnedAt = new Map<string, number>();
   readonly #accepted = new Set<string>();
 
   /** The worker, as its polls and heartbeats describe it. */
   get worker(): object {
-    return { ...this.config.worker, hung: (this.traced && this.hung) || undefined };
+    return { ...this.config.worker, hung: (this.traced && this.hung) || undefined, liveness: this.liveness };
   }
 
   warn(message: string, fields: Record<string, unknown>): void {
@@ -39,7 +43,7 @@ export class Link implements Logger {
 
   async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
     try {
-      const response = (await this.#sendWithWorkflows(method, body, timeoutMs, signal)) as T;
+      const response = (await this.#sendWithLiveness(method, body, timeoutMs, signal)) as T;
       this.#accepted.add(method);
       return response;
     } catch (error) {
@@ -47,6 +51,24 @@ export class Link implements Logger {
       if (error instanceof HoldfastError && error.code === "InvalidArgument" && /hung|prefetch/.test(error.message))
         this.traced = false;
       throw error;
+    }
+  }
+
+  /** Proceeds without the option, because a node is too old for it. */
+  stopReclaiming(error: unknown): void {
+    const message = "reclaim needs Holdfast 0.7 on every node; it is off until this worker restarts";
+    if (this.liveness) this.warn(message, { error: describe(error) });
+    this.liveness = undefined;
+  }
+
+  async #sendWithLiveness(method: string, body: Body, timeoutMs: number, signal?: AbortSignal): Promise<object> {
+    try {
+      return await this.#sendWithWorkflows(method, body, timeoutMs, signal);
+    } catch (error) {
+      if (!body.worker?.liveness || !livenessUnknown.test(describe(error))) throw error;
+      this.stopReclaiming(error);
+      const worker = { ...body.worker, liveness: undefined };
+      return this.#sendWithWorkflows(method, { ...body, worker }, timeoutMs, signal);
     }
   }
 

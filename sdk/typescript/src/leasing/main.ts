@@ -11,6 +11,7 @@ import { Journals } from "./journals.js";
 import { Leases } from "./leases.js";
 import { Link } from "./link.js";
 import { Poller } from "./poller.js";
+import { reclaimJobs } from "./reclaim.js";
 import { Requests } from "./requests.js";
 
 const maxSchedulesPerRequest = 256;
@@ -59,6 +60,7 @@ parentPort?.on("message", (messages: ToThread[]) => {
 });
 
 void poller.run().then(() => link.post({ type: "drained" }));
+void reclaimJobs(link, drain.signal);
 
 const schedules = link.config.schedules.map((text) => new Encoded(text));
 while (schedules.length > 0) void declare(schedules.splice(0, fitting(schedules, maxSchedulesPerRequest)));

@@ -8,6 +8,12 @@ export const maxTimerMs = 2 ** 31 - 1;
 /** How long after its time a timer may fire, even on an idle event loop. */
 export const timerSlackMs = 5;
 
+/** A reading of the boot clock can be this much behind. */
+export const bootClockStepMs = runtime === "Node.js" ? 10 : 1000;
+
+/** Timers stop while the machine is suspended, so a wait for a time on the boot clock reads it this often. */
+export const clockCheckMs = 1000;
+
 /** A test that fakes the date must not stop the boot clock. */
 const wallClock = Date.now;
 let lastReading = { monotonic: NaN, wall: NaN, boot: 0 };
@@ -87,7 +93,11 @@ export class Trust {
   }
 
   get valid(): boolean {
-    return bootClock() < Atomics.load(this.cell.memory, this.cell.index);
+    return this.leftMs > 0;
+  }
+
+  get leftMs(): number {
+    return Number(Atomics.load(this.cell.memory, this.cell.index)) - bootClock();
   }
 
   /** A tenth of the TTL is the margin for clocks that run at different rates. */

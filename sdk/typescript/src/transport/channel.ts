@@ -20,6 +20,7 @@ export interface ThreadConfig {
   leaseMs: number;
   maxHung: number;
   prefetch: boolean;
+  reclaim: boolean;
   /** The CA certificates that the main thread trusts by default. */
   certificates: string[] | undefined;
   /** Encoded JobSchedule messages. */

@@ -11,6 +11,11 @@ export class Positions {
   /** The latest revision for each history ID, oldest first. */
   readonly #revisions = new Map<Integer, Integer>();
 
+  /** The ID of the first cluster that has responded. */
+  get cluster(): string | undefined {
+    return this.#cluster || undefined;
+  }
+
   observe(answer: AnswerInfo): void {
     this.#cluster ||= answer.cluster_id;
     if (answer.cluster_id !== this.#cluster || answer.revision <= (this.#revisions.get(answer.word) ?? 0)) return;

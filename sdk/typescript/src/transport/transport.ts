@@ -23,6 +23,8 @@ const accepted: Partial<Record<string, string>> = {
   PollJobs: "derived-keys, cached-journals",
   ListProcesses: "view, large-values",
   SearchProcesses: "view, large-values",
+  // Without a view, the leader would take the caller for one that polls a lock.
+  GetProcessLease: "view",
   GetProcess: "large-values",
   RegisterProcess: "large-values",
   UpdateProcess: "large-values",
@@ -40,7 +42,7 @@ export interface Retry {
 }
 
 /** A request never settles if this blocks its caller, as it does workflow code. */
-export const requestGuard: { blocks?: () => boolean } = {};
+export const requestGuard: { blocks?: (what?: string, advice?: string) => boolean } = {};
 
 export class Transport {
   readonly connection: Connection;

@@ -127,6 +127,31 @@ export class Snooze extends Error {
   }
 }
 
+/** A lock was not available within `maxWaitMs`. */
+export class LockBusyError extends Error {
+  override name = "LockBusyError";
+  readonly lockName: string;
+  /** The `owner` of a holder. It is undefined if the lock was free, but other waiters were ahead. */
+  readonly holder: string | undefined;
+
+  constructor(lockName: string, holder?: string) {
+    super(`lock "${lockName}" is busy: ${holder === undefined ? "other waiters are ahead" : `"${holder}" holds it`}`);
+    this.lockName = lockName;
+    this.holder = holder;
+  }
+}
+
+/** A lock is no longer held, so a rival may have it. If its block has thrown another error, that is the `cause`. */
+export class LockLostError extends Error {
+  override name = "LockLostError";
+  readonly lockName: string;
+
+  constructor(lockName: string, message = `lock "${lockName}" is no longer held`, options?: ErrorOptions) {
+    super(message, options);
+    this.lockName = lockName;
+  }
+}
+
 // The patterns also match minified code.
 const messageDefaultsToCode = /constructor\(([\w$]+), ?[\w$]+ ?= ?\1, ?[\w$]+\)/;
 brandErrors(HoldfastError, "HoldfastError", /\.definite\b/);
@@ -135,4 +160,6 @@ brandErrors(StepError, "StepError", /step "\$\{[\w$]+\}" failed/);
 brandErrors(PermanentError, "PermanentError", messageDefaultsToCode);
 brandErrors(RetryableError, "RetryableError", messageDefaultsToCode);
 brandErrors(PauseKey, "PauseKey");
+brandErrors(LockBusyError, "LockBusyError");
+brandErrors(LockLostError, "LockLostError");
 brandErrors(Snooze, "Snooze", /snoozed for \$/);

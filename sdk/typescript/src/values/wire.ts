@@ -1,4 +1,5 @@
 // The JSON forms of the messages that the SDK reads. transport/pb/holdfast/v1/jobs*.proto documents them.
+import type { Liveness } from "../runtime/liveness.js";
 import type { StreamChunk } from "../transcript.js";
 import type { Amounts } from "./amounts.js";
 import type { Encoded } from "./json.js";
@@ -350,4 +351,41 @@ export interface AnswerInfo {
   term?: number;
   leader_id?: string;
   last_contact_ms?: number;
+}
+
+/** A lease of the Registry service. A renewal needs it as it was returned, with the fields that are omitted here. */
+export interface ProcessLease {
+  process_id: string;
+  owner: { owner_id: string; incarnation_id: string; liveness?: Liveness };
+  lease_token: string;
+  fencing_token: number;
+}
+
+export interface ClaimOutcome {
+  Acquired?: ProcessLease;
+}
+
+export interface LockOutcome {
+  acquired?: ProcessLease;
+  holder?: ProcessLease;
+  place: number;
+  retry_after_ms: number;
+}
+
+export interface LockStatus {
+  name: string;
+  kind: string;
+  temporary: boolean;
+  holder: string;
+  fencing_token: number;
+  claimed_at_ms: number;
+  expires_at_ms: number;
+  waiter_count: number;
+  waiters: { owner_id: string; since_ms: number }[];
+}
+
+export interface LockChanges {
+  locks: LockStatus[];
+  cursor: string;
+  relist: boolean;
 }

@@ -79,6 +79,12 @@ export interface WorkerOptions {
    */
   prefetch?: boolean;
   /**
+   * Recovers the jobs of dead workers on this host without waiting for their leases to expire, so that a restarted
+   * worker resumes its jobs at once. The dead worker must have had this option too, or be written in Go. Its child
+   * processes may still be running. It has no effect outside Linux or in a restarted container. The default is false.
+   */
+  reclaim?: boolean;
+  /**
    * Stores the stack of an error with the failure of its step or handler, where whoever may read the job, except
    * with a session token, can see its function names and file paths. The default is true.
    */
@@ -160,7 +166,7 @@ export class Worker {
   ) {
     const { concurrency: slots = 10, id = `${hostname()}:${process.pid}`, version, tracebacks = true } = options;
     // Programs use a single slot as a lock.
-    const { maxHung = slots === 1 ? 0 : slots, journalCacheBytes = 64 << 20 } = options;
+    const { maxHung = slots === 1 ? 0 : slots, journalCacheBytes = 64 << 20, reclaim = false } = options;
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size + workflows.size === 0)
       throw new TypeError("a worker needs at least one job kind with a handler");
@@ -178,6 +184,7 @@ export class Worker {
     if (options.exit && options.signal) throw new TypeError("exit acts on SIGTERM and SIGINT, so it excludes signal");
     // The string "false" from the environment must not leave them on.
     if (typeof tracebacks !== "boolean") throw new TypeError("tracebacks must be true or false");
+    if (typeof reclaim !== "boolean") throw new TypeError("reclaim must be true or false");
     this.#transport = transport;
     this.#outbox = new Outbox(transport, leaseMs);
     this.#leaseMs = leaseMs;
@@ -214,7 +221,7 @@ export class Worker {
     const keptKinds = [...workflows.keys()].filter((kind) => this.#keeps(kind));
     const config = { connection, worker, leaseMs, maxHung, prefetch, certificates, schedules };
     const cacheLimits = { maxBytes: journalCacheBytes, ...options.cacheLimits };
-    const workerData: ThreadConfig = { ...config, keptKinds, cacheLimits };
+    const workerData: ThreadConfig = { ...config, keptKinds, cacheLimits, reclaim: reclaim && !connection.checking };
     // The application's flags, such as loaders and --input-type, are not meant for this script.
     this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
   }

@@ -96,9 +96,9 @@ function wrapFunctions(): void {
     if (forbid(workflow, "an HTTP request")) Object.assign(request as ClientRequest, { emit: () => true }).destroy();
     return call(...args);
   });
-  requestGuard.blocks = () => {
+  requestGuard.blocks = (what = "a call to the cluster", advice = `use run.spawn, or ${inAStep}`) => {
     const workflow = caller();
-    return workflow !== undefined && forbid(workflow, "a call to the cluster", `use run.spawn, or ${inAStep}`);
+    return workflow !== undefined && forbid(workflow, what, advice);
   };
   const report = (owner: object, name: string, what: string, advice?: string) =>
     wrap(owner, name, (workflow, call, args) => {

@@ -1,0 +1,214 @@
+// Waits in the queue of a lock. docs/spec/locks.md has the rules.
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isDead, onSameHost, ownLiveness } from "../runtime/liveness.js";
+import type { Logger } from "../runtime/logger.js";
+import { bootClock, retryDelay } from "../runtime/time.js";
+import { explainOldCluster, type LockRequest } from "../transport/lock-channel.js";
+import { isTransient, requestTimeoutMs } from "../transport/transport.js";
+import { HoldfastError } from "../values/errors.js";
+import { describe } from "../values/failure.js";
+import type * as wire from "../values/wire.js";
+import { type LockCluster, maxSessionIdleMs, type Session } from "./lock-cluster.js";
+
+const maxCallWaitMs = 2000;
+/** How often a waiter that reclaims checks the holder. */
+const holderCheckMs = 250;
+/** How long after the limit of the wait a failed call is repeated. It covers an election. */
+const limitGraceMs = 2000;
+/** A new cluster starts with storage format 1, and upgrades it within moments. */
+const formatGraceMs = 3000;
+
+/** The lease is trusted from `sentAt`. */
+export interface Grant {
+  lease: wire.ProcessLease;
+  sentAt: number;
+}
+
+export class LockWaiter {
+  readonly #cluster: LockCluster;
+  readonly #request: LockRequest;
+  readonly #logger: Logger;
+  readonly #signal: AbortSignal;
+  readonly #owner: wire.ProcessLease["owner"];
+  /** The lock, or its slots. */
+  readonly #ids: string[];
+  readonly #deadline: number;
+  #session: Session | undefined;
+  #place = 0;
+  /** The owner may hold a lease that `wait` has not returned, or may get one from a call in flight. */
+  #maybeGranted = false;
+  /** The leases of the slots at the last check, by their fencing tokens. */
+  #slotLeases = new Map<number, wire.ProcessLease>();
+  /** The fencing tokens of the leases that the cluster has not let this waiter reclaim. */
+  readonly #denied = new Set<number>();
+
+  constructor(cluster: LockCluster, request: LockRequest, logger: Logger, signal: AbortSignal) {
+    const { name, owner, slots, reclaim, maxWaitMs } = request;
+    this.#cluster = cluster;
+    this.#request = request;
+    this.#logger = logger;
+    this.#signal = signal;
+    this.#owner = { owner_id: owner, incarnation_id: randomUUID(), liveness: reclaim ? ownLiveness() : undefined };
+    this.#ids = slots ? Array.from({ length: slots }, (_, slot) => `${name}/slot-${slot}`) : [name];
+    this.#deadline = performance.now() + maxWaitMs;
+  }
+
+  get #leftMs(): number {
+    return Math.ceil(this.#deadline - performance.now());
+  }
+
+  /** Returns the grant, or the last outcome once the limit has passed. Without a grant, call `abandon`. */
+  async wait(): Promise<Grant | wire.LockOutcome> {
+    const { name, ttlMs, temporary } = this.#request;
+    let unsupportedAt: number | undefined;
+    for (let failures = 0; ;) {
+      let delayMs: number;
+      try {
+        const { outcome, sentAt, last } = await this.#acquire();
+        if (outcome.acquired) {
+          // The next call returns the same lease with a full TTL, unless it has expired.
+          const late = bootClock() - sentAt > ttlMs / 2;
+          if (late)
+            throw new HoldfastError("LeaseExpired", "the grant arrived too late to be trusted", { definite: true });
+          this.#maybeGranted = false;
+          this.#returnSession();
+          return { lease: outcome.acquired, sentAt };
+        }
+        failures = 0;
+        // The next call returns the reclaimed lease, and gives up the place.
+        if (await this.#reclaim(outcome.holder)) continue;
+        if (last && this.#leftMs <= 0) return outcome;
+        delayMs = Math.min(outcome.retry_after_ms, Math.max(0, this.#leftMs));
+      } catch (error) {
+        if (!(error instanceof HoldfastError)) throw error;
+        if (error.code === "Unsupported") {
+          unsupportedAt ??= performance.now();
+          if (!temporary || performance.now() > unsupportedAt + formatGraceMs)
+            throw explainOldCluster(error, temporary);
+        } else if (!isTemporary(error) || this.#leftMs + limitGraceMs <= 0) {
+          throw error;
+        } else if (failures === 0 && error.code !== "SessionExpired") {
+          // A wrong address or certificate also looks like an outage.
+          this.#logger.warn("failed to acquire lock; will retry", { lock: name, error: describe(error) });
+        }
+        delayMs = retryDelay(failures++, error.retryAfterMs);
+      }
+      await sleep(delayMs, undefined, { signal: this.#signal });
+    }
+  }
+
+  async #acquire(): Promise<{ outcome: wire.LockOutcome; sentAt: number; last: boolean }> {
+    const { name, ttlMs, kind, slots, temporary } = this.#request;
+    const session = await this.#freshSession();
+    const longestMs = Math.min(Math.floor(ttlMs / 3), this.#owner.liveness ? holderCheckMs : maxCallWaitMs);
+    const leftMs = Math.max(0, this.#leftMs);
+    const last = leftMs <= longestMs;
+    const waitMs = Math.min(leftMs, longestMs);
+    const lock = { name, register: true, kind, slots, temporary };
+    const request = { ...lock, wait_ms: waitMs, place: this.#place, keep_place: !last };
+    const sentAt = bootClock();
+    const outcome = await this.#claim<wire.LockOutcome>("AcquireLock", request, session, waitMs);
+    this.#place = outcome.place;
+    if (outcome.acquired) {
+      this.#maybeGranted = true;
+      session.writtenAt = sentAt;
+    }
+    return { outcome, sentAt, last };
+  }
+
+  /** An expired session would be noticed only at the waiter's turn, which it would then miss. */
+  async #freshSession(): Promise<Session> {
+    for (;;) {
+      this.#session ??= await this.#cluster.borrowSession(this.#signal);
+      if (bootClock() - this.#session.writtenAt < maxSessionIdleMs) return this.#session;
+      await this.#closeSession(this.#signal);
+    }
+  }
+
+  /** Each call raises the floor of the session, so that no earlier one can take effect after it. */
+  async #claim<T>(method: string, fields: object, session: Session, waitMs = 0): Promise<T> {
+    const sequence = ++session.sequence;
+    const stamp = { id: session.id, sequence, floor: sequence };
+    const request = { ...fields, owner: this.#owner, ttl_ms: this.#request.ttlMs, session: stamp };
+    try {
+      return await this.#cluster.send<T>(method, request, this.#signal, waitMs + requestTimeoutMs);
+    } catch (error) {
+      const known = error instanceof HoldfastError ? error : undefined;
+      if (!known?.definite) this.#maybeGranted = true;
+      if (known?.code === "SessionExpired") this.#session = undefined;
+      throw error;
+    }
+  }
+
+  /** Reports whether it has taken the lease of a dead holder. */
+  async #reclaim(holder: wire.ProcessLease | undefined): Promise<boolean> {
+    const { liveness } = this.#owner;
+    // Of a semaphore's holders, the leader reports one on this host if there is any, but that one may be alive.
+    if (!holder || !onSameHost(holder.owner.liveness, liveness)) return false;
+    for (const observed of this.#ids.length > 1 ? await this.#readSlots() : [holder]) {
+      if (this.#denied.has(observed.fencing_token) || !isDead(observed.owner.liveness, liveness)) continue;
+      const request = { process_id: observed.process_id, observed, verdict: "dead" };
+      const outcome = await this.#claim<wire.ClaimOutcome>("ReclaimProcessLease", request, await this.#freshSession());
+      if (outcome.Acquired) {
+        this.#maybeGranted = true;
+        return true;
+      }
+      this.#denied.add(observed.fencing_token);
+    }
+    return false;
+  }
+
+  /** A list has no livenesses, so each new lease is read once. */
+  async #readSlots(): Promise<wire.ProcessLease[]> {
+    const filter = { prefix: `${this.#request.name}/slot-`, held: true };
+    const { locks } = await this.#cluster.send<{ locks: wire.LockStatus[] }>("ListLocks", { filter }, this.#signal);
+    const leases = new Map<number, wire.ProcessLease>();
+    for (const { name, fencing_token } of locks) {
+      if (!this.#ids.includes(name)) continue;
+      const lease = this.#slotLeases.get(fencing_token) ?? (await this.#readLease(name, this.#signal));
+      if (lease) leases.set(lease.fencing_token, lease);
+    }
+    this.#slotLeases = leases;
+    return [...leases.values()];
+  }
+
+  #readLease(id: string, signal: AbortSignal | undefined): Promise<wire.ProcessLease | null> {
+    return this.#cluster.send("GetProcessLease", { process_id: id }, signal);
+  }
+
+  #returnSession(): void {
+    if (this.#session) this.#cluster.returnSession(this.#session);
+    this.#session = undefined;
+  }
+
+  async #closeSession(signal: AbortSignal | undefined): Promise<void> {
+    if (this.#session) await this.#cluster.send("CloseSession", { session_id: this.#session.id }, signal);
+    this.#session = undefined;
+  }
+
+  /** Settles the calls that may be in flight, and releases what they were granted. */
+  async abandon(): Promise<void> {
+    if (!this.#maybeGranted) {
+      this.#returnSession();
+      return;
+    }
+    await this.#cluster.release(this.#request.name, this.#logger, async (signal) => {
+      await this.#closeSession(signal);
+      for (const id of this.#ids) {
+        const lease = await this.#readLease(id, signal);
+        if (lease?.owner.incarnation_id === this.#owner.incarnation_id) await complete(this.#cluster, lease, signal);
+      }
+    });
+  }
+}
+
+export function complete(cluster: LockCluster, lease: wire.ProcessLease, signal?: AbortSignal): Promise<unknown> {
+  const { process_id, lease_token } = lease;
+  return cluster.send("CompleteProcessLease", { completion: { process_id, lease_token } }, signal);
+}
+
+/** A full state does not pass by itself. */
+function isTemporary(error: HoldfastError): boolean {
+  return ["SessionExpired", "LeaseExpired"].includes(error.code) || (isTransient(error) && error.field !== "state");
+}

@@ -1,0 +1,41 @@
+// The messages between the callers of `withLock` and the thread that makes the calls of all their locks.
+import type { Cell } from "../runtime/time.js";
+import { HoldfastError } from "../values/errors.js";
+import type { Connection } from "./connection.js";
+
+/** A wait for a lock, with the defaults applied. */
+export interface LockRequest {
+  name: string;
+  owner: string;
+  ttlMs: number;
+  maxWaitMs: number;
+  kind: string | undefined;
+  slots: number | undefined;
+  temporary: boolean;
+  reclaim: boolean;
+}
+
+export type Acquire = { type: "acquire"; key: number; connection: Connection; request: LockRequest; trust: Cell };
+
+/** `key` identifies one call of `withLock`. Every `acquire` is followed by an `end`, and that by an `ended`. */
+export type ToLockThread = Acquire | { type: "end"; key: number } | { type: "trust"; certificates: string[] };
+
+export type LockEvent =
+  | { type: "granted"; id: string; fencingToken: number }
+  | { type: "busy"; holder: string | undefined }
+  | { type: "failed"; code: string | undefined; message: string; definite: boolean }
+  // `error` is that of the latest renewal, or undefined if one has succeeded since.
+  | { type: "renewal"; error: string | undefined }
+  | { type: "lost"; reason: string }
+  | { type: "warn"; message: string; fields: Record<string, unknown> }
+  | { type: "ended" };
+
+export type FromLockThread = LockEvent & { key: number };
+
+/** An older node reports only an unknown method. */
+export function explainOldCluster(cause: unknown, temporary = false): unknown {
+  if (!(cause instanceof HoldfastError) || cause.code !== "Unsupported") return cause;
+  const format = temporary ? ", and a temporary lock needs storage format 7, which --hold-format prevents" : "";
+  const message = `locks need Holdfast 0.7 on every node${format}: ${cause.message}`;
+  return new HoldfastError(cause.code, message, { definite: true });
+}
