@@ -15,7 +15,7 @@ const greet = app.job("greet", { version: 1, checkable: true }, async (run, to: 
 });
 
 const shutdown = new AbortController();
-const worker = app.work({ signal: shutdown.signal });
+const worker = app.work({ reclaim: true, signal: shutdown.signal });
 if (process.env.HOLDFAST_CHECK) await worker; // `holdfast job check` needs only the worker
 const { id } = await greet.submit("ann@example.com", { id: "greet-1" });
 console.log(await greet.result(id));

@@ -22,4 +22,4 @@ app.workflow("order", async (run, item: string) => {
 });
 // endregion
 
-await app.work({ leaseTtlMs: 5000 });
+await app.work({ leaseTtlMs: 5000, reclaim: true });

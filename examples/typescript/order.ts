@@ -19,7 +19,7 @@ function charge(total: number, idempotencyKey: string): string {
 }
 
 const shutdown = new AbortController();
-const worker = app.work({ signal: shutdown.signal });
+const worker = app.work({ reclaim: true, signal: shutdown.signal });
 if (process.env.HOLDFAST_CHECK) await worker; // `holdfast job check` needs only the worker
 try {
   const { id } = await order.submit({ total: 20 });

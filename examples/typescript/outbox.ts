@@ -41,14 +41,14 @@ async function insert(tx: pg.PoolClient, statement: string, value: number): Prom
 
 // `holdfast job check` needs only the worker, and must not change the database.
 if (process.env.HOLDFAST_CHECK) {
-  await app.work();
+  await app.work({ reclaim: true });
   process.exit();
 }
 
 await pool.query(`CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, total integer NOT NULL);
   CREATE TABLE IF NOT EXISTS invoices (id serial PRIMARY KEY, order_id integer NOT NULL REFERENCES orders)`);
 const shutdown = new AbortController();
-const worker = app.work({ signal: shutdown.signal });
+const worker = app.work({ reclaim: true, signal: shutdown.signal });
 try {
   const { order, job } = await placeOrder(20);
   const number = await app.outbox(pool).result(invoice, job);

@@ -45,4 +45,4 @@ app.job("report", { checkable: true }, async (run) => {
 });
 
 // A short TTL and drain timeout fit more faults into a run.
-await app.work({ leaseTtlMs: 2000, drainTimeoutMs: 1000 });
+await app.work({ leaseTtlMs: 2000, drainTimeoutMs: 1000, reclaim: true });

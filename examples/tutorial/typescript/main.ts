@@ -2,4 +2,4 @@
 import "./orders.js"; // it registers the handlers
 import { app } from "./shop.js";
 
-await app.work({ leaseTtlMs: 5000 });
+await app.work({ leaseTtlMs: 5000, reclaim: true });

@@ -7,4 +7,4 @@ if (!process.env.HOLDFAST_CHECK) {
 }
 
 // If this worker dies, its replies pause until the lease expires.
-await app.work({ leaseTtlMs: 5000 });
+await app.work({ leaseTtlMs: 5000, reclaim: true });
