@@ -101,11 +101,13 @@ void describe("locks", { concurrency: true }, () => {
         abort.abort("stop");
         return undefined;
       });
-      const { app, kind: name } = new Fixture(t, [url]);
+      const { app, kind: name, warnings } = new Fixture(t, [url]);
       const direct = new Fixture(t, [node()]).app;
       if (slots) await hold(t, direct, name, { slots });
       await assert.rejects(app.withLock(name, { ...longTtl, slots, signal: abort.signal }, unreachable), /^stop$/);
-      await direct.withLock(name, { slots, maxWaitMs: 0 }, () => undefined);
+      // On a stalled machine, the release may have moved to the background.
+      const maxWaitMs = warnings.includes("failed to release lock; will retry") ? undefined : 0;
+      await direct.withLock(name, { slots, maxWaitMs }, () => undefined);
     });
   }
 
