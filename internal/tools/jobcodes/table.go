@@ -104,7 +104,7 @@ var groups = []group{{
 		cause:  "the worker did not renew its lease in time",
 		remedy: "Look for a worker that crashed, ran out of memory, stalled or lost its network. The job is retried while it has attempts left",
 	}, {
-		name: "holder_died", inRegistry: true, only: "Go, shell jobs",
+		name: "holder_died", inRegistry: true,
 		cause:  "another worker on the same host found that the job's worker had exited",
 		remedy: "Look in that worker's log for the crash. The job is retried while it has attempts left",
 	}},
