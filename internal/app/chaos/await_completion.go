@@ -210,25 +210,38 @@ func (d *round) awaitWorkers(ctx context.Context) {
 	if d.baseline == nil {
 		return
 	}
+	reset := d.resetWorkers()
+	for waiting := true; waiting && d.now() < reset+d.allowance() && retry.Sleep(ctx, pollInterval); {
+		d.locked(func(h *history) {
+			waiting = slices.ContainsFunc(h.attempts, func(a *attempt) bool { return a.lost != 0 && a.handler.to == 0 && a.worker.to == 0 })
+			if d.baseline.asksForWork() {
+				h.silent = d.silentWorkers(reset)
+			}
+			waiting = waiting || len(h.silent) > 0
+		})
+	}
+}
+
+// resetWorkers closes the connections of all workers, and returns the time before that. A long poll
+// may block for a minute, but after a reset a healthy worker polls again immediately.
+func (d *round) resetWorkers() time.Duration {
 	d.mu.Lock()
 	copies := slices.DeleteFunc(slices.Clone(d.copies), func(w *workerProcess) bool { return w == nil })
 	d.mu.Unlock()
-	// A long poll may block for a minute. After a connection reset, a healthy worker polls again
-	// immediately.
 	reset := d.now()
 	for _, w := range copies {
 		d.resetLinks(w.id)
 	}
-	for waiting := true; waiting && d.now() < reset+d.allowance() && retry.Sleep(ctx, pollInterval); {
-		d.locked(func(h *history) {
-			waiting = slices.ContainsFunc(h.attempts, func(a *attempt) bool { return a.lost != 0 && a.handler.to == 0 && a.worker.to == 0 })
-			// A copy may be one process that hangs, or many that fail to start.
-			h.silent = nil
-			for _, w := range copies {
-				if d.baseline.asksForWork() && !slices.ContainsFunc(h.workers, func(start *worker) bool { return start.index == w.index && start.asked >= reset }) {
-					h.silent, waiting = append(h.silent, d.copies[w.index].worker), true
-				}
-			}
-		})
+	return reset
+}
+
+// silentWorkers returns the last process of each copy that has not asked since a time. A copy may
+// be one process that hangs, or many that fail to start. It needs the lock.
+func (d *round) silentWorkers(since time.Duration) (silent []*worker) {
+	for _, w := range d.copies {
+		if w != nil && !slices.ContainsFunc(d.history.workers, func(start *worker) bool { return start.index == w.index && start.asked >= since }) {
+			silent = append(silent, w.worker)
+		}
 	}
+	return silent
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -13,6 +14,7 @@ import (
 // others are compared with.
 func checkRounds(o *Options, rounds []*history) *Verdict {
 	v := &Verdict{Rounds: len(rounds) - 1, Seed: o.Seed, Findings: []Finding{}}
+	v.checks = o.checks()
 	expectations, results := newExpectations(rounds[0]), newResultChecker(rounds)
 	type cause struct {
 		check Check
@@ -31,6 +33,10 @@ func checkRounds(o *Options, rounds []*history) *Verdict {
 		j.checkCounts()
 		j.checkLateWork()
 		j.checkWorkers()
+		j.checkInvariant()
+		if o.Locks {
+			j.checkLocks(rounds[0].locks)
+		}
 		for _, f := range j.findings {
 			if f.Level == LevelFault {
 				withoutFaults[cause{f.Check, f.Kind}] = withoutFaults[cause{f.Check, f.Kind}] || h.number == 0
@@ -41,6 +47,9 @@ func checkRounds(o *Options, rounds []*history) *Verdict {
 		if h.number > 0 {
 			v.Jobs, v.Faults = v.Jobs+len(h.jobs), v.Faults+len(h.faults)+h.spoiled()
 		}
+	}
+	if o.Locks {
+		v.Locks = len(rounds[0].locks.byName)
 	}
 	v.Findings = accept(slices.Concat(v.Findings, results.notes(), notes(o, rounds, v.Jobs)), o.Accept)
 	order := []Level{LevelFault, LevelAccepted, LevelNote}
@@ -146,6 +155,22 @@ func (j *roundChecker) addForJob(level Level, check Check, job job, format strin
 		at = j.held(attempts[len(attempts)-1]).to
 	}
 	j.add(level, check, job.ID, cmp.Or(job.Identity.Kind, noKind), at, format, args...)
+}
+
+// checkInvariant reports a failure of --check, with what is needed to explain it.
+func (j *roundChecker) checkInvariant() {
+	if j.checkFailure == nil {
+		return
+	}
+	j.add(LevelFault, checkInvariant, "--check", "--check", j.to, "failed after %s (%v)", roundName(j.number), j.checkFailure)
+	details := fmt.Sprintf("Output of --check after %s:\n%s\n", roundName(j.number), cmp.Or(strings.TrimSpace(j.checkOutput), "(none)"))
+	if len(j.faults) > 0 {
+		details += "Faults of that round:\n"
+	}
+	for _, f := range j.faults {
+		details += fmt.Sprintf("at %s, for %s: %s\n", seconds(f.from), seconds(f.to-f.from), f.text)
+	}
+	j.findings[len(j.findings)-1].Details = details
 }
 
 // noKind groups the findings about jobs whose kind is not known.

@@ -49,6 +49,10 @@ func (j *roundChecker) paymentWait(job string, w *worker, s span) (owed time.Dur
 }
 
 func (j *roundChecker) checkWorkers() {
+	activity := "polling for jobs"
+	if j.locks != nil {
+		activity = "holding, awaiting or observing any lock"
+	}
 	for _, w := range j.silent {
 		why := ""
 		for _, start := range j.workers {
@@ -59,7 +63,7 @@ func (j *roundChecker) checkWorkers() {
 		if w.next {
 			why = ", in the next version" + why
 		}
-		j.add(LevelFault, checkHangs, w.name, noKind, j.to, "stopped polling for jobs after the faults%s", why)
+		j.add(LevelFault, checkHangs, w.name, noKind, j.to, "stopped %s after the faults%s", activity, why)
 	}
 	for _, w := range j.workers {
 		if w.stubborn {

@@ -9,5 +9,8 @@
 //	worker ─┤             └─► n3 ─┘                ▼
 //	        └─ payments, reports of handlers ─► history ─► checker ─► Verdict
 //
+// With [Options.Locks] there are no jobs. The faults aim at the holders of locks, and a fenced store
+// replaces the payment service: see the files whose names begin with lock.
+//
 // Fault injection requires Unix signals. The rest of the package builds on every platform.
 package chaos

@@ -96,12 +96,17 @@ func (d *round) strikeWorker(ctx context.Context, s strike, t *trap) (heal func(
 	end := d.begin(f)
 	// Until another worker has the job, and a handler has had the time to notice.
 	outlastLease := func() { retry.Sleep(ctx, d.baseline.ttl+grace+time.Second) }
+	awaitRestart := func() { retry.Sleep(ctx, restartDelay) }
+	if d.Locks {
+		outlastLease = func() { d.awaitTakeover(ctx, f) }
+		awaitRestart = outlastLease
+	}
 	var mend func()
 	switch s.fault {
 	case killWorker:
 		d.stop(w, syscall.SIGKILL)
 		<-w.ended
-		mend = func() { retry.Sleep(ctx, restartDelay) }
+		mend = awaitRestart
 	case pauseWorker:
 		w.signal(syscall.SIGSTOP)
 		mend = func() {

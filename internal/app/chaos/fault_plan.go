@@ -19,6 +19,9 @@ type moment struct {
 	kind  string
 }
 
+// afterGrant is the only moment of a run without jobs.
+var afterGrant = moment{event: probe.LockGranted}
+
 func momentOf(event probe.Event, a *attempt) moment {
 	if a == nil {
 		return moment{event: event}
@@ -35,6 +38,8 @@ func (m moment) describe(job string) string {
 	switch m.event {
 	case paid:
 		return "after the payment of " + job
+	case probe.LockGranted:
+		return "while holding " + job
 	case probe.Submitted:
 		return "after submitting " + job
 	case probe.StepBegan:
@@ -89,6 +94,9 @@ func newPlan(o *Options, baseline *history, random *rand.Rand) *plan {
 	var begins []moment
 	for _, kind := range slices.SortedStableFunc(slices.Values(slices.Sorted(maps.Keys(took))), func(a, b string) int { return cmp.Compare(took[b], took[a]) }) {
 		begins = append(begins, moment{p.anyJob.event, kind})
+	}
+	if o.Locks {
+		begins = []moment{afterGrant}
 	}
 	p.moments = map[string][]moment{
 		killWorker: slices.Concat(effects, steps, begins), cutWorker: slices.Concat(begins, effects),

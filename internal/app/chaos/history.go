@@ -43,6 +43,12 @@ type history struct {
 	scheduled map[string]bool
 
 	byJob map[string][]*attempt
+
+	// locks is nil in a run with jobs.
+	locks *lockHistory
+	// checkFailure is how --check failed, and checkOutput the end of what it printed.
+	checkFailure error
+	checkOutput  string
 }
 
 var errSubmitHangs = errors.New("it was still running at the end of the round")
@@ -67,7 +73,7 @@ type worker struct {
 	next   bool
 	hostID string
 	pauses []span
-	// asked is when it last asked for work.
+	// asked is when it last asked for work, or in a run without jobs made a call about a lock.
 	asked time.Duration
 	// exit is set if it ended by itself, and stubborn if it had to be killed in a deploy.
 	exit     string
@@ -146,6 +152,9 @@ func newHistory(number int, now time.Duration) *history {
 
 // record notes a report about a worker, and returns the attempt that it belongs to, if any.
 func (h *history) record(now time.Duration, w *worker, report probe.Report) *attempt {
+	if report.Event == probe.LockGranted {
+		return nil // a lock is no job, and its TTL must not lengthen the faults
+	}
 	a := h.attemptOf(report)
 	h.ttl = max(h.ttl, time.Duration(report.TTLMs)*time.Millisecond)
 	switch report.Event {
@@ -264,6 +273,9 @@ func (h *history) healed() (last time.Duration) {
 // standstill is for how long the jobs of a fault's worker had no other one. After a fault of the
 // cluster it is the longest time without a write of any worker.
 func (h *history) standstill(f *fault) (longest time.Duration) {
+	if f.worker != nil && h.locks != nil {
+		return h.locks.standstill(f)
+	}
 	if f.worker != nil {
 		for _, a := range h.attempts {
 			if a.worker != f.worker || h.held(a).overlap(f.span) == 0 {
@@ -292,6 +304,10 @@ func (h *history) standstill(f *fault) (longest time.Duration) {
 // open counts the jobs that have not ended.
 func (h *history) open() int {
 	return countFunc(h.jobs, func(j job) bool { return !j.Status.State.Terminal() })
+}
+
+func (h *history) anyGrant() bool {
+	return len(h.attempts) > 0 || h.locks != nil && len(h.locks.holds) > 0
 }
 
 // asksForWork is false for a program that claims its jobs by their ids.

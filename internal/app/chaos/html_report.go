@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"fmt"
 	"html/template"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -42,7 +43,7 @@ type picture struct {
 	Width, Height       float64
 	Bars                []bar
 	Rows, Ticks, Rounds []caption
-	// LeftOut counts the attempts and payments that did not fit.
+	// LeftOut counts the attempts, payments, grants and writes that did not fit.
 	LeftOut int
 
 	perSecond float64
@@ -84,11 +85,15 @@ func newPicture(v *Verdict, rounds []*history) *picture {
 	for _, name := range rounds[0].rowNames() {
 		rows[name] = p.addRow(name)
 	}
-	payments, jobs := p.addRow("payments"), p.addRow("jobs")
 	for _, h := range rounds {
 		p.Rounds = append(p.Rounds, caption{p.x(h.from), rowHeight - 4, roundName(h.number)})
 		p.drawProcesses(h, rows)
 	}
+	if v.Locks > 0 {
+		p.drawLocks(rounds)
+		return p
+	}
+	payments, jobs := p.addRow("payments"), p.addRow("jobs")
 	// The rounds with faults come first, in case that the page gets full.
 	for _, h := range slices.Concat(rounds[1:], rounds[:1]) {
 		p.drawJobs(h, jobs)
@@ -166,6 +171,47 @@ func (p *picture) drawPayments(h *history, top float64) {
 			continue
 		}
 		p.draw(top, rowHeight, span{pay.at, pay.at}, class, "%s from %s, key %s: %s", pay.job, pay.worker.name, cmp.Or(pay.key, "none"), outcome)
+	}
+}
+
+// drawLocks gives a row to each lock. If there are too many, it prefers those that moved most often.
+func (p *picture) drawLocks(rounds []*history) {
+	const labelLength = 17
+	grants := make(map[string]int)
+	for _, h := range rounds {
+		for name, holds := range h.locks.byName {
+			grants[name] += len(holds)
+		}
+	}
+	names := slices.SortedFunc(maps.Keys(grants), func(a, b string) int { return cmp.Or(grants[b]-grants[a], cmp.Compare(a, b)) })
+	rejected, rows := p.addRow("rejected writes"), make(map[string]float64)
+	for _, name := range slices.Sorted(slices.Values(names[:min(len(names), maxLanes)])) {
+		label := []rune(name)
+		if len(label) > labelLength { // names differ at the end
+			label = append([]rune("…"), label[len(label)-labelLength+1:]...)
+		}
+		rows[name] = p.addRow(string(label))
+	}
+	for _, h := range slices.Concat(rounds[1:], rounds[:1]) {
+		for _, l := range h.locks.holds {
+			top, shown := rows[l.name]
+			if !shown || len(p.Bars) >= maxBars {
+				p.LeftOut++
+				continue
+			}
+			class := l.worker.colour()
+			if l.superseded() {
+				class += " broken"
+			}
+			p.draw(top, rowHeight, span{l.granted, min(l.end(), h.to)}, class, "%s held by %s, fencing token %d", l.name, l.worker.name, l.fencingToken)
+		}
+		for _, w := range h.locks.rejected {
+			if len(p.Bars) >= maxBars {
+				p.LeftOut++
+				continue
+			}
+			p.draw(rejected, rowHeight, span{w.at, w.at}, w.worker.colour(), "a stale write of %s under %s was rejected", w.worker.name, w.job)
+		}
 	}
 }
 

@@ -14,6 +14,9 @@ import (
 // notes returns the informational findings, aggregated over all rounds with faults.
 func notes(o *Options, rounds []*history, jobs int) []Finding {
 	faulty := rounds[1:]
+	if o.Locks {
+		return slices.Concat(standstills(faulty), lockNotes(rounds), notTried(o, evidenceOf(rounds)))
+	}
 	return slices.Concat(repeatedSteps(faulty, jobs), repeatedHandlers(faulty, jobs), standstills(faulty), uninterruptedSteps(rounds), scheduleNotes(rounds), notKnown(o, rounds))
 }
 
@@ -243,6 +246,10 @@ func notKnown(o *Options, rounds []*history) (found []Finding) {
 	if e.sharedHost && !o.SameHost {
 		found = append(found, note(checkCoverage, "workers", "were treated as sharing one host: their client ignores $HOLDFAST_MACHINE"))
 	}
+	return append(found, notTried(o, e)...)
+}
+
+func notTried(o *Options, e evidence) (found []Finding) {
 	if missing := slices.DeleteFunc(slices.Clone(o.Faults), func(name string) bool { return e.injected[name] || name == badAnswers && !e.payments }); len(missing) > 0 {
 		f := note(checkCoverage, "not tried", "%s: increase --time", strings.Join(missing, ", "))
 		f.NotKnown = true

@@ -13,11 +13,16 @@ type Options struct {
 	Worker, Next []string
 	Copies       int
 	SameHost     bool
-	// Env is "name=value", for the workers and for Submit.
+	// Env is "name=value", for the workers, Submit and Check.
 	Env []string
 	// The jobs of a round come from the command Submit, or from Jobs.
 	Submit []string
 	Jobs   []Job
+	// Locks tests a program that holds locks instead of running jobs. Submit is then optional, and
+	// prepares a round.
+	Locks bool
+	// Check, if set, is the command that checks the user's own invariant after each round.
+	Check []string
 	// Faults are the names of the faults to inject, see FaultNames.
 	Faults []string
 	// No fault begins after Time. Outage is for how long the whole cluster is away.

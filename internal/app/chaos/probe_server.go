@@ -20,8 +20,12 @@ func (d *round) handler() http.Handler {
 	mux.HandleFunc("GET /nodes", d.serveClock)
 	mux.HandleFunc("POST /nodes", d.serveReports)
 	mux.HandleFunc("POST /workers/{worker}", d.serveReports)
-	mux.HandleFunc("/effects/{worker}", d.servePayment)
-	mux.HandleFunc("/effects/{worker}/{name...}", d.servePayment)
+	effects := d.servePayment
+	if d.Locks {
+		effects = d.serveStore
+	}
+	mux.HandleFunc("/effects/{worker}", effects)
+	mux.HandleFunc("/effects/{worker}/{name...}", effects)
 	return mux
 }
 
@@ -48,7 +52,13 @@ func (d *round) serveReports(w http.ResponseWriter, r *http.Request) {
 		}
 		d.mu.Lock()
 		var sprung *trap
-		if from := d.byID[id]; from != nil { // else it is the kit itself, or --submit
+		switch from := d.byID[id]; {
+		case from == nil: // it is the kit itself, --submit or --check
+		case d.Locks:
+			if d.history.recordLock(d.now(), from.worker, report) {
+				sprung = d.spring(from, report.Job, afterGrant)
+			}
+		default:
 			a := d.history.record(d.now(), from.worker, report)
 			sprung = d.spring(from, report.Job, momentOf(report.Event, a))
 		}
@@ -80,6 +90,29 @@ func (d *round) servePayment(w http.ResponseWriter, r *http.Request) {
 	d.mu.Unlock()
 	sprung.hold()
 	answerPayment(w, r, p.spoiled, id)
+}
+
+func (d *round) serveStore(w http.ResponseWriter, r *http.Request) {
+	lock, token, err := readStoreWrite(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	d.mu.Lock()
+	from := d.byID[r.PathValue("worker")]
+	if from != nil {
+		err = d.history.locks.store(d.now(), from.worker, lock, token)
+	}
+	d.mu.Unlock()
+	switch {
+	case from == nil:
+		http.Error(w, "use the address in $HOLDFAST_EFFECTS", http.StatusNotFound)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusConflict)
+	default:
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintln(w, "{}")
+	}
 }
 
 // trap catches a worker at a moment. The worker's request waits until the fault has struck.

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
@@ -27,7 +28,11 @@ import (
 const (
 	nodesLog  = "nodes"
 	submitter = "submit"
+	checker   = "check"
 )
+
+// maxCheckOutput is how many of the last bytes of --check a finding shows.
+const maxCheckOutput = 4096
 
 // round is a cluster, its workers and their jobs.
 type round struct {
@@ -69,6 +74,10 @@ func (r *run) playRound(ctx context.Context, number int) (_ *history, err error)
 		copies: make([]*workerProcess, r.Copies), byID: make(map[string]*workerProcess),
 	}
 	defer d.proxy.Close()
+	play := d.play
+	if r.Locks {
+		play, d.history.locks = d.playLocks, newLockHistory()
+	}
 	ctx, d.fail = context.WithCancelCause(ctx)
 	defer d.fail(nil)
 	r.say("%s", roundName(number))
@@ -92,10 +101,15 @@ func (r *run) playRound(ctx context.Context, number int) (_ *history, err error)
 	if err := d.startNodes(ctx); err != nil {
 		return nil, fmt.Errorf("%w; see %s", err, logPath(r.Dir, nodesLog))
 	}
-	if err := d.play(ctx); err != nil || ctx.Err() != nil {
+	if err := play(ctx); err != nil || ctx.Err() != nil {
 		return nil, cmp.Or(context.Cause(ctx), err) // once the context has ended, other errors follow from that
 	}
-	err = d.readJobs(ctx)
+	if !r.Locks {
+		err = d.readJobs(ctx)
+	}
+	if err == nil && r.Check != nil {
+		err = d.check(ctx)
+	}
 	// Late reports must not change a history that is being checked.
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -179,11 +193,7 @@ func (d *round) submit(ctx context.Context) error {
 		}
 		return nil
 	}
-	env, err := d.environment(submitter)
-	if err != nil {
-		return err
-	}
-	child, err := startChild(d.Submit, env, d.logs[submitter])
+	child, err := d.startCommand(submitter, d.Submit)
 	if err != nil {
 		return err
 	}
@@ -191,6 +201,46 @@ func (d *round) submit(ctx context.Context) error {
 		return fmt.Errorf("--submit failed with %w%s", err, lastLine(logPath(d.Dir, submitter)))
 	}
 	return nil
+}
+
+// startCommand starts --submit or --check.
+func (d *round) startCommand(name string, words []string) (*child, error) {
+	env, err := d.environment(name)
+	if err != nil {
+		return nil, err
+	}
+	return startChild(words, env, d.logs[name])
+}
+
+// commandLimit bounds a command that a round has to wait for.
+func (d *round) commandLimit() time.Duration { return max(d.Patience, time.Minute) }
+
+// check runs --check. The workers have ended, so it sees no change in progress. It returns an
+// error only if the command gave no verdict.
+func (d *round) check(ctx context.Context) error {
+	before, err := d.logs[checker].Stat()
+	if err != nil {
+		return err
+	}
+	child, err := d.startCommand(checker, d.Check)
+	if err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeoutCause(ctx, d.commandLimit(), fmt.Errorf("--check did not exit within %v", d.commandLimit()))
+	defer cancel()
+	failure, path := child.wait(limited), logPath(d.Dir, checker)
+	switch code := child.command.ProcessState.ExitCode(); {
+	case failure == nil:
+		return nil
+	case limited.Err() != nil:
+		return context.Cause(limited)
+	case code == 126 || code == 127: // the shell could not run it
+		return fmt.Errorf("--check cannot be started%s", lastLine(path))
+	}
+	log, err := os.ReadFile(path)
+	output := log[min(len(log), max(int(before.Size()), len(log)-maxCheckOutput)):]
+	d.locked(func(h *history) { h.checkFailure, h.checkOutput = failure, strings.ToValidUTF8(string(output), "") })
+	return err
 }
 
 // environment opens the addresses of one of the user's processes, and returns its variables.
@@ -210,7 +260,7 @@ func (d *round) environment(id string) ([]string, error) {
 	// Scripts need a PATH, and call holdfast. The user's variables come behind it, and so win.
 	env := append([]string{"PATH=" + filepath.Dir(d.Program) + ":/usr/local/bin:/usr/bin:/bin"}, d.Env...)
 	env = append(env, "HOLDFAST_ADDRS="+strings.Join(addrs, ","), "HOLDFAST_HTTP="+strings.Join(urls, ","))
-	if id == submitter {
+	if id == submitter || id == checker {
 		return env, nil
 	}
 	if !d.SameHost {

@@ -22,6 +22,8 @@ type run struct {
 	plan     *plan
 	// until is when the last fault may begin.
 	until time.Duration
+	// watch is the least time for which a baseline without jobs is watched.
+	watch time.Duration
 	logs  map[string]*os.File
 }
 
@@ -57,6 +59,12 @@ func Run(ctx context.Context, options Options) (verdict *Verdict, err error) {
 		}
 		rounds = append(rounds, round)
 	}
+	if r.Locks {
+		err := r.extendBaseline(ctx, rounds[1:])
+		if err != nil && ctx.Err() == nil {
+			return nil, fmt.Errorf("second baseline round: %w", err)
+		}
+	}
 	verdict = checkRounds(&r.Options, rounds)
 	verdict.Seconds, verdict.Stopped, verdict.Report = r.now().Seconds(), ctx.Err() != nil, r.reportPath()
 	return verdict, writeReport(verdict, rounds)
@@ -73,6 +81,9 @@ func (r *run) openLogs() error {
 		return err
 	}
 	names := []string{nodesLog, submitter}
+	if r.Check != nil {
+		names = append(names, checker)
+	}
 	for i := range r.Copies {
 		names = append(names, workerName(i))
 	}

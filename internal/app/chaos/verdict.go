@@ -37,11 +37,28 @@ const (
 	checkHangs          Check = "hangs"
 	checkDiverged       Check = "diverged"
 	checkReplayTimeout  Check = "replay-timeout"
+	checkNoToken        Check = "no-token"
+	checkFewerLocks     Check = "fewer-locks"
+	checkInvariant      Check = "invariant"
 )
 
-var faultChecks = []Check{
+var jobChecks = []Check{
 	checkPaidTwice, checkNoKey, checkNotPaid, checkSubmittedTwice, checkLost, checkNotEnded, checkEndedTwice, checkFailed,
 	checkResultDiffers, checkLateWrite, checkWentOn, checkHangs, checkDiverged, checkReplayTimeout,
+}
+
+var faultChecks = append(slices.Clone(jobChecks), checkNoToken, checkFewerLocks, checkInvariant)
+
+// checks returns those that can fail in a run.
+func (o *Options) checks() []Check {
+	checks := slices.Clone(jobChecks)
+	if o.Locks {
+		checks = []Check{checkNoToken, checkWentOn, checkHangs, checkFewerLocks}
+	}
+	if o.Check != nil {
+		checks = append(checks, checkInvariant)
+	}
+	return checks
 }
 
 // The subjects of notes that never fail.
@@ -60,6 +77,8 @@ type Finding struct {
 	// Kind is that of the job, if the finding is about one.
 	Kind string `json:"kind,omitempty"`
 	Text string `json:"text"`
+	// Details has several lines: the output of --check, and the faults of its round.
+	Details string `json:"details,omitempty"`
 	// Round is 0 for the round without faults, and for a note about all rounds. AtMs counts from the
 	// start of the run.
 	Round int   `json:"round"`
@@ -83,6 +102,10 @@ type Verdict struct {
 	Stopped bool `json:"stopped,omitempty"`
 	// Report is the path of the page.
 	Report string `json:"report"`
+	// Locks counts the locks of the first round. It is 0 in a run with jobs.
+	Locks int `json:"locks,omitempty"`
+
+	checks []Check
 }
 
 // Failed reports whether any check found a violation that is not listed as accepted.
@@ -96,7 +119,11 @@ func (v *Verdict) Headline() string {
 	if slices.ContainsFunc(v.Findings, func(f Finding) bool { return f.WithoutFaults }) {
 		baseline = "also failed"
 	}
-	return fmt.Sprintf("%s, %s injected; fault-free baseline: %s", counted(v.Jobs, "job"), counted(v.Faults, "fault"), baseline)
+	tested := counted(v.Jobs, "job")
+	if v.Locks > 0 {
+		tested = counted(v.Locks, "lock")
+	}
+	return fmt.Sprintf("%s, %s injected; fault-free baseline: %s", tested, counted(v.Faults, "fault"), baseline)
 }
 
 // Line is a finding for people.
@@ -147,7 +174,7 @@ func (f Finding) line() Line {
 // Cases returns a JUnit case for each check that can fail, and one for the run's coverage. A check
 // without evidence is skipped, not passed.
 func (v *Verdict) Cases() (cases []junit.Case) {
-	for _, check := range append(slices.Clone(faultChecks), checkCoverage) {
+	for _, check := range append(slices.Clone(v.checks), checkCoverage) {
 		c := junit.Case{Name: string(check)}
 		var all strings.Builder
 		for _, f := range v.Findings {
@@ -156,7 +183,7 @@ func (v *Verdict) Cases() (cases []junit.Case) {
 				continue
 			}
 			line := f.line()
-			fmt.Fprintf(&all, "%s %s %s\n", line.Level, line.Subject, line.Text)
+			fmt.Fprintf(&all, "%s %s %s\n%s", line.Level, line.Subject, line.Text, f.Details)
 			switch {
 			case f.Level == LevelFault && c.Failure == nil:
 				c.Failure, c.Skipped = &junit.Message{Summary: line.Subject + " " + line.Text}, nil

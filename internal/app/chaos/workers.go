@@ -81,12 +81,16 @@ func (d *round) supervise(ctx context.Context, index int) {
 		d.locked(func(h *history) {
 			w.to = d.now()
 			if !w.stopped && ctx.Err() == nil {
-				w.exit, early = exit, len(h.attempts) == 0 && (!w.command.ProcessState.Success() && start > 2)
+				w.exit, early = exit, !h.anyGrant() && (!w.command.ProcessState.Success() && start > 2)
 			}
 		})
 		// A worker may end because its jobs are not there yet, but not with an error again and again.
 		if early && d.baseline == nil {
-			d.fail(fmt.Errorf("the worker keeps exiting before it claims a job (%s)%s; note that it inherits only the variables named by --env", exit, lastLine(logPath(d.Dir, w.name))))
+			goal := "claims a job"
+			if d.Locks {
+				goal = "acquires a lock"
+			}
+			d.fail(fmt.Errorf("the worker keeps exiting before it %s (%s)%s; note that it inherits only the variables named by --env", goal, exit, lastLine(logPath(d.Dir, w.name))))
 		}
 		if !retry.Sleep(ctx, restartDelay) {
 			return

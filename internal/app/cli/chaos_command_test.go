@@ -184,6 +184,7 @@ func TestBreak_UsageErrors(t *testing.T) {
 		"--submit x --accept chaos_command_test.go -- sh": "--accept chaos_command_test.go: line 1",
 		"--submit x -- no-such-worker":                    `"no-such-worker" cannot be started`,
 		"--submit x --next ./none -- sh":                  "--next",
+		"--locks --jobs " + shopJobs + " -- sh":           "--locks runs no jobs",
 		"--submit x --copies 0 -- sh":                     "--copies is 0",
 		"--submit x --time 0s -- sh":                      "--time is 0s",
 		"--submit x --faults kill -- sh":                  "kill-worker, pause-worker",

@@ -50,6 +50,9 @@ func (k breakKit) observer() grpc.UnaryServerInterceptor {
 		case *pb.ClaimNextRequest, *pb.PollJobsRequest:
 			probe.Send(string(k), probe.Report{Event: probe.Asked, Peer: caller})
 		}
+		if isLockCall(request) {
+			probe.Send(string(k), probe.Report{Event: probe.LockCalled, Peer: caller})
+		}
 		answer, err := handle(ctx, request)
 		if reports := append(reportsOf(request, answer, err), jobReportsOf(request, answer, err)...); len(reports) > 0 {
 			for i := range reports {
@@ -59,6 +62,19 @@ func (k breakKit) observer() grpc.UnaryServerInterceptor {
 		}
 		return answer, err
 	}
+}
+
+// isLockCall reports whether a request shows that its caller still waits for a lock or observes one.
+// A holder shows that by its renewals.
+func isLockCall(request any) bool {
+	switch m := request.(type) {
+	case *pb.AcquireLockRequest, *pb.ClaimProcessLeaseRequest, *pb.ReclaimProcessLeaseRequest,
+		*pb.GetProcessLeaseRequest, *pb.ListLocksRequest, *pb.AwaitLockChangesRequest:
+		return true
+	case *pb.BatchRequest:
+		return slices.ContainsFunc(m.GetOperations(), func(o *pb.BatchOperation) bool { return o.GetClaimProcessLease() != nil })
+	}
+	return false
 }
 
 // reportsOf describes the effects of a call on jobs and leases.
@@ -90,8 +106,14 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 		if lease := acquired(answer); lease != nil {
 			reports = append(reports, granted(lease, "", m.(interface{ GetTtlMs() uint64 }).GetTtlMs()))
 		}
+	case *pb.AcquireLockRequest:
+		if lease := answer.(*pb.AcquireLockResponse).GetOutcome().GetAcquired(); lease != nil {
+			report := granted(lease, "", m.GetTtlMs())
+			report.Event = probe.LockGranted
+			reports = append(reports, report)
+		}
 	case *pb.RenewProcessLeaseRequest:
-		reports = append(reports, probe.Report{Event: probe.Renewed, TTLMs: m.GetTtlMs()})
+		reports = append(reports, probe.Report{Event: probe.Renewed, Job: m.GetLease().GetProcessId(), LeaseToken: m.GetLease().GetLeaseToken(), TTLMs: m.GetTtlMs()})
 	case *pb.FinishProcessesRequest:
 		for i, end := range m.GetEnds() {
 			if slices.ContainsFunc(answer.(*pb.FinishProcessesResponse).GetRefused(), func(r *pb.RefusedEnd) bool { return r.GetIndex() == uint64(i) }) {

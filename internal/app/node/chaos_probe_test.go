@@ -31,6 +31,24 @@ func TestTheKitHearsOfEachOperationOfABatchAndOfRefusals(t *testing.T) {
 	}
 }
 
+func TestReportsOf_Locks(t *testing.T) {
+	lease := &pb.ProcessLease{ProcessId: "gpus/slot-1", LeaseToken: "l", FencingToken: 7}
+	acquire := &pb.AcquireLockRequest{Name: "gpus", TtlMs: 5}
+	got := reportsOf(acquire, &pb.AcquireLockResponse{Outcome: &pb.LockOutcome{Holder: lease}}, nil)
+	got = append(got, reportsOf(acquire, &pb.AcquireLockResponse{Outcome: &pb.LockOutcome{Acquired: lease}}, nil)...)
+	got = append(got, reportsOf(&pb.RenewProcessLeaseRequest{Lease: lease, TtlMs: 6}, nil, nil)...)
+	want := []probe.Report{
+		{Event: probe.LockGranted, Job: "gpus/slot-1", LeaseToken: "l", FencingToken: 7, TTLMs: 5},
+		{Event: probe.Renewed, Job: "gpus/slot-1", LeaseToken: "l", TTLMs: 6},
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v", got)
+	}
+	if !isLockCall(acquire) || !isLockCall(new(pb.AwaitLockChangesRequest)) || isLockCall(new(pb.BatchRequest)) {
+		t.Error("waiting and observing, and nothing else, must show that a worker is alive")
+	}
+}
+
 func TestJobReportsOf_IndependentSubmissions(t *testing.T) {
 	response := &pb.SubmitJobsResponse{Outcomes: []*pb.JobOutcome{{Error: new(pb.ErrorDetail)}, {Job: &pb.Job{Id: "a"}}}}
 	got := jobReportsOf(&pb.SubmitJobsRequest{Independent: true}, response, nil)

@@ -26,8 +26,8 @@ const (
 	StepReturned    Event = "step_returned"
 )
 
-// The events that nodes report: Asked when a client polls for work, and the others just before the
-// response to a call.
+// The events that nodes report: Asked when a client polls for work, LockCalled when any call about
+// a lock arrives, and the others just before the response to a call.
 const (
 	Asked     Event = "asked"
 	Submitted Event = "submitted"
@@ -37,6 +37,10 @@ const (
 	Wrote     Event = "wrote"
 	// Refused is a write that was rejected by fencing.
 	Refused Event = "refused"
+
+	LockCalled Event = "lock_called"
+	// LockGranted is a grant by AcquireLock. A lock that is claimed by its ID is Granted without a kind.
+	LockGranted Event = "lock_granted"
 )
 
 // Report is one event.

@@ -34,15 +34,15 @@ const maxJobsFile = 64 << 20
 
 type breakFlags struct {
 	chaos.Options
-	submit, jobs, next, accept, junit string
-	env                               []string
+	submit, jobs, check, next, accept, junit string
+	env                                      []string
 }
 
 func Break(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment) *cobra.Command {
 	g := &group{term, conn, env}
 	var f breakFlags
 	cmd := &cobra.Command{
-		Use:   "break {--submit COMMAND | --jobs FILE} [flags] -- WORKER [ARGUMENT...]",
+		Use:   "break {--submit COMMAND | --jobs FILE | --locks} [flags] -- WORKER [ARGUMENT...]",
 		Short: "Chaos-test your own worker under injected faults",
 		Long: `Starts three nodes and several copies of your worker on this machine, and runs your
 jobs: once without faults, then repeatedly while workers and nodes are killed, paused,
@@ -54,25 +54,33 @@ The worker can be written in any language. It finds the nodes in $HOLDFAST_ADDRS
 or $HOLDFAST_HTTP. $HOLDFAST_EFFECTS is a mock payment service: POST to it with ?job=ID
 and an Idempotency-Key header.
 
+With --locks, the worker holds locks instead of running jobs, and the faults aim at the
+holders. It reports workers that hang, and locks that are not acquired again.
+$HOLDFAST_EFFECTS is then a fenced store: POST to it with ?lock=NAME&fencing_token=N.
+It reports writes without a token, and writes long after the lock was lost.
+
 Exit codes: 0 no violation found, 1 a violation found, 2 the run could not be completed
 or was interrupted.`,
 		Example: `  holdfast break --time 5m --copies 3 --submit ./submit.sh -- ./my-worker
   holdfast break --jobs jobs.jsonl --env DATABASE_URL --next ./my-worker-v2 -- ./my-worker
-  holdfast break --jobs jobs.jsonl --faults kill-worker,outage --junit break.xml -- python3 worker.py`,
+  holdfast break --jobs jobs.jsonl --faults kill-worker,outage --junit break.xml -- python3 worker.py
+  holdfast break --locks --submit ./reset.sh --check ./verify.sh -- ./my-poller`,
 		Args: cmdline.AtLeastOne("WORKER"),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.submit, "submit", "", "shell `command` that submits the jobs of one round and exits")
+	flags.StringVar(&f.submit, "submit", "", "shell `command` that submits the jobs of one round and exits; with --locks, it runs before the workers start")
+	flags.BoolVar(&f.Locks, "locks", false, "test a worker that holds locks instead of running jobs")
+	flags.StringVar(&f.check, "check", "", "shell `command` that checks your own invariant after each round, and fails if it is violated")
 	flags.StringVar(&f.jobs, "jobs", "", "`file` with the jobs of one round, one per line: {\"kind\": \"mail\", \"input\": {}}")
 	flags.DurationVar(&f.Time, "time", 5*time.Minute, "how long to inject faults; the last round then runs to completion")
 	flags.IntVar(&f.Copies, "copies", 3, "`number` of worker processes")
 	flags.StringVar(&f.next, "next", "", "next version of the worker, for deploys: a binary that takes the same arguments, or a full `command`")
-	flags.StringArrayVar(&f.env, "env", nil, "environment variable to pass to workers and --submit, as `NAME` or NAME=value; no others are inherited")
+	flags.StringArrayVar(&f.env, "env", nil, "environment variable to pass to workers, --submit and --check, as `NAME` or NAME=value; no others are inherited")
 	flags.BoolVar(&f.SameHost, "same-host", false, "let workers detect that another worker has died, as they can on a shared host")
 	cmdline.BindList(flags, &f.Faults, "faults", chaos.FaultNames(), "`names` of the faults to inject")
 	flags.DurationVar(&f.Outage, "outage", time.Minute, "how long a full cluster outage lasts")
-	flags.DurationVar(&f.Patience, "patience", 30*time.Second, "how much longer a job may take than without faults, in addition to its lease TTL")
-	flags.StringVar(&f.accept, "accept", "", "`file` of known findings that do not fail the run, one per line: CHECK [JOB or KIND]")
+	flags.DurationVar(&f.Patience, "patience", 30*time.Second, "how much longer a job or the recovery of a lock may take than without faults, in addition to its lease TTL")
+	flags.StringVar(&f.accept, "accept", "", "`file` of known findings that do not fail the run, one per line: CHECK [JOB, KIND or LOCK]")
 	flags.BoolVar(&f.StrictResults, "strict-results", false, "fail the run if a fault changes the result of a job; by default that is only a note")
 	flags.StringVar(&f.junit, "junit", "", "write the result to this `file` as JUnit XML")
 	flags.StringVar(&f.Dir, "dir", "holdfast-break", "output `directory` for report.html and the logs")
@@ -122,6 +130,9 @@ func (f *breakFlags) findCommands(worker []string) (err error) {
 	if f.submit != "" {
 		f.Submit = []string{"/bin/sh", "-c", withPath(f.submit)}
 	}
+	if f.check != "" {
+		f.Check = []string{"/bin/sh", "-c", withPath(f.check)}
+	}
 	switch _, missing := os.Stat(f.next); {
 	case f.next == "":
 	case missing == nil || !strings.Contains(f.next, " "):
@@ -152,8 +163,11 @@ func findCommand(flag string, words []string) ([]string, error) {
 }
 
 func (f *breakFlags) readFiles() (err error) {
-	if (f.submit == "") == (f.jobs == "") {
-		return cmdline.Usagef("--submit", "set either --submit COMMAND or --jobs FILE, but not both")
+	if f.Locks && (f.jobs != "" || f.StrictResults) {
+		return cmdline.Usagef("--locks", "--locks runs no jobs, so it takes neither --jobs nor --strict-results")
+	}
+	if !f.Locks && (f.submit == "") == (f.jobs == "") {
+		return cmdline.Usagef("--submit", "set either --submit COMMAND or --jobs FILE, but not both; for a worker without jobs, set --locks")
 	}
 	if _, err := os.Stat(filepath.Dir(f.junit)); err != nil {
 		return cmdline.Usagef("--junit", "--junit: %v", err)
@@ -220,6 +234,10 @@ func (g *group) breakWorker(ctx context.Context, f *breakFlags) error {
 		g.term.Remark(fmt.Sprintf("%6.1f s  %s", at.Seconds(), line))
 	}
 	f.Progress(0, fmt.Sprintf("seed %d, logs in %s", f.Seed, f.Dir))
+	tested := "jobs"
+	if f.Locks {
+		tested = "locks"
+	}
 	began := time.Now()
 	verdict, err := chaos.Run(ctx, f.Options)
 	var cases []junit.Case
@@ -233,11 +251,17 @@ func (g *group) breakWorker(ctx context.Context, f *breakFlags) error {
 			for _, line := range verdict.Lines() {
 				t.Row(" "+line.Level, line.Subject, line.Text)
 			}
-			t.Line(fmt.Sprintf("%s shows jobs, workers, nodes and faults on one timeline", verdict.Report))
+			// The report has the details of the later rounds.
+			if i := slices.IndexFunc(verdict.Findings, func(f chaos.Finding) bool { return f.Details != "" }); i >= 0 {
+				for line := range strings.Lines(verdict.Findings[i].Details) {
+					t.Line(strings.TrimRight(line, "\r\n"))
+				}
+			}
+			t.Line(fmt.Sprintf("%s shows %s, workers, nodes and faults on one timeline", verdict.Report, tested))
 		})
 	}
 	if err == nil && !verdict.Failed() && verdict.Faults == 0 {
-		err = errors.New("no fault was injected, so nothing was tested: add more jobs, --time or --faults")
+		err = fmt.Errorf("no fault was injected, so nothing was tested: add more %s, --time or --faults", tested)
 	}
 	// Without this case, CI would show the run as passed, or show the file of an earlier run.
 	if err != nil || verdict.Stopped {
