@@ -205,6 +205,10 @@ func TestTakenOver_WaitsForTheRivalsWrite(t *testing.T) {
 	if !takenOver(struck, s.now, true) {
 		t.Error("the rival's write does not end the fault")
 	}
+	s.tell(s.a, probe.Released, 1)
+	if takenOver(struck, s.now, true) {
+		t.Error("a handover ends the fault")
+	}
 }
 
 func TestWriteReport_LocksAndAFailedCheck(t *testing.T) {

@@ -156,7 +156,8 @@ func (h *lockHistory) standstill(f *fault) (longest time.Duration) {
 // gets half a TTL for it.
 func takenOver(struck []*hold, now time.Duration, usesStore bool) bool {
 	for _, l := range struck {
-		for rival := l.next; rival != nil; rival = rival.next {
+		// A release that crossed the start of the fault is an ordinary handover.
+		for rival := l.next; rival != nil && l.released == 0; rival = rival.next {
 			if rival.worker != l.worker && (rival.wrote != 0 || !usesStore && now > rival.granted+rival.ttl/2) {
 				return true
 			}

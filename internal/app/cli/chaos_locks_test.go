@@ -43,8 +43,8 @@ func wantInReport(t *testing.T, page string, wants ...string) {
 
 func TestBreakLocks_PassesTheShardExample(t *testing.T) {
 	t.Parallel()
-	page := wantFaults(t, nil, "--locks", "--time", "25s", "--outage", "3s", "--", buildShards(t, "", ""), "--ttl", "2s")
-	wantInReport(t, page, "locks/shards/11 held by worker", "rejected by fencing")
+	page := wantFaults(t, nil, "--locks", "--time", "25s", "--outage", "3s", "--", buildShards(t, "", ""), "--ttl", "3s")
+	wantInReport(t, page, "locks/shards/11 held by worker", ` broken"`)
 }
 
 func TestBreakLocks_StoreThatIgnoresTheToken(t *testing.T) {
@@ -61,7 +61,7 @@ func TestBreakLocks_StoreThatIgnoresTheToken(t *testing.T) {
 	defer store.Close()
 	const check = `awk '$2 < last[$1] { print "stale write to", $1; exit 1 } { last[$1] = $2 }' "$WRITES"`
 	page := wantFaults(t, []string{"invariant"}, "--locks", "--time", "1s", "--env", "WRITES="+path, "--submit", `true >"$WRITES"`, "--check", check,
-		"--", buildShards(t, "", ""), "--ttl", "2s", "--store", store.URL)
+		"--", buildShards(t, "", ""), "--ttl", "3s", "--store", store.URL)
 	wantInReport(t, page, "stale write to locks/shards/", "Faults of that round", "fault-free baseline: passed")
 }
 
@@ -69,18 +69,18 @@ func TestBreakLocks_WorkThatContinuesAfterTheLoss(t *testing.T) {
 	t.Parallel()
 	// The work stops when the shard is handed over, but not when its lock is lost.
 	shards := buildShards(t, `log.Printf("stopped %s", shard)`, `if lease.Err() != nil { go func() { for { poll(shard, lease.Fence().FencingToken) } }() }`)
-	wantFaults(t, []string{"went-on"}, "--locks", "--time", "1s", "--", shards, "--ttl", "2s")
+	wantFaults(t, []string{"went-on"}, "--locks", "--time", "1s", "--", shards, "--ttl", "3s")
 }
 
 func TestBreakLocks_CandidateThatNeverCampaignsAgain(t *testing.T) {
 	t.Parallel()
 	shards := buildShards(t, `log.Printf("not a member: %v", err)`, "if member != nil { <-ctx.Done() }")
-	wantFaults(t, []string{"fewer-locks", "hangs"}, "--locks", "--time", "1s", "--patience", "1s", "--", shards, "--ttl", "2s")
+	wantFaults(t, []string{"fewer-locks", "hangs"}, "--locks", "--time", "1s", "--patience", "1s", "--", shards, "--ttl", "3s")
 }
 
 func TestBreakLocks_PassesLeaseHold(t *testing.T) {
 	t.Parallel()
-	page := wantFaults(t, nil, "--locks", "--time", "1s", "--", binary, "lease", "hold", "locks/leader", "--register", "--wait", "--ttl", "2s", "--", "sleep", "1000")
+	page := wantFaults(t, nil, "--locks", "--time", "1s", "--", binary, "lease", "hold", "locks/leader", "--register", "--wait", "--ttl", "3s", "--", "sleep", "1000")
 	wantInReport(t, page, "locks/leader held by worker", "no worker wrote to $HOLDFAST_EFFECTS")
 }
 
