@@ -20,7 +20,7 @@ type moment struct {
 }
 
 // afterGrant is the only moment of a run without jobs.
-var afterGrant = moment{event: probe.LockGranted}
+var afterGrant = moment{event: "locked"}
 
 func momentOf(event probe.Event, a *attempt) moment {
 	if a == nil {
@@ -38,7 +38,7 @@ func (m moment) describe(job string) string {
 	switch m.event {
 	case paid:
 		return "after the payment of " + job
-	case probe.LockGranted:
+	case afterGrant.event:
 		return "while holding " + job
 	case probe.Submitted:
 		return "after submitting " + job

@@ -152,9 +152,6 @@ func newHistory(number int, now time.Duration) *history {
 
 // record notes a report about a worker, and returns the attempt that it belongs to, if any.
 func (h *history) record(now time.Duration, w *worker, report probe.Report) *attempt {
-	if report.Event == probe.LockGranted {
-		return nil // a lock is no job, and its TTL must not lengthen the faults
-	}
 	a := h.attemptOf(report)
 	h.ttl = max(h.ttl, time.Duration(report.TTLMs)*time.Millisecond)
 	switch report.Event {

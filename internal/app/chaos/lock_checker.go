@@ -21,6 +21,9 @@ func (j *roundChecker) checkLocks(baseline *lockHistory) {
 			j.add(LevelFault, checkWentOn, l.name, lockKind, late.to, "was still written by %s %s after it could have noticed the loss of the lock", l.worker.name, seconds(took))
 		}
 	}
+	if j.locks.excused {
+		j.addUnknown(checkFewerLocks, roundName(j.number), noKind, "did not recover, but a baseline of the same length also lost locks or fell silent: either the program finishes its work, or this machine is too busy for its TTL")
+	}
 	if j.locks.held < baseline.held {
 		j.add(LevelFault, checkFewerLocks, "locks", noKind, j.to, "at most %d held after the faults, but at least %d throughout the baseline: a worker that loses a lock must wait for it again",
 			j.locks.held, baseline.held)

@@ -30,7 +30,7 @@ func newLockStory(number int) *lockStory {
 	s.locks.held, s.locks.regular = 1, true
 	s.a, s.b = &worker{name: workerName(0)}, &worker{index: 1, name: workerName(1)}
 	s.workers = []*worker{s.a, s.b}
-	s.tell(s.a, probe.LockGranted, 1)
+	s.tell(s.a, probe.Granted, 1)
 	s.write(s.a, 1)
 	return s
 }
@@ -48,7 +48,7 @@ func (s *lockStory) write(w *worker, token uint64) (accepted bool) {
 // expire lets worker b take the lock after a TTL, and write.
 func (s *lockStory) expire() {
 	s.now += storyTTL
-	s.tell(s.b, probe.LockGranted, 2)
+	s.tell(s.b, probe.Granted, 2)
 	s.write(s.b, 2)
 }
 
@@ -95,7 +95,7 @@ func TestCheckLocks_Rules(t *testing.T) {
 		}, checkWentOn},
 		{"a release by force is noticed only at a renewal", func(s *lockStory) {
 			s.tell(s.b, probe.Released, 1)
-			s.tell(s.b, probe.LockGranted, 2)
+			s.tell(s.b, probe.Granted, 2)
 			s.writeAfter(late)
 		}, ""},
 		{"the old token of a worker that holds the lock again", func(s *lockStory) {
@@ -104,14 +104,15 @@ func TestCheckLocks_Rules(t *testing.T) {
 			s.writeAfter(late)
 		}, checkWentOn},
 		{"reports of grants out of order", func(s *lockStory) {
-			s.tell(s.a, probe.LockGranted, 3)
-			s.tell(s.b, probe.LockGranted, 2)
+			s.tell(s.a, probe.Granted, 3)
+			s.tell(s.b, probe.Granted, 2)
 			s.now += 3 * storyTTL
 			s.write(s.a, 3)
 		}, ""},
 		{"a command that outlives its killed worker", func(s *lockStory) { s.a.to = s.now; s.expire(); s.writeAfter(late) }, ""},
 		{"a token that the holder gave to another worker", func(s *lockStory) { s.expire(); s.now += late; s.write(s.b, 1) }, ""},
 		{"fewer locks", func(s *lockStory) { s.locks.held = 0 }, checkFewerLocks},
+		{"a round that the repeated baseline excuses", func(s *lockStory) { s.locks.excused = true }, ""},
 		{"more locks", func(s *lockStory) { s.locks.held = 2 }, ""},
 		{"a silent worker", func(s *lockStory) { s.silent = []*worker{s.b} }, checkHangs},
 	} {
@@ -137,7 +138,7 @@ func TestLockNotes_FencingIsTestedOnlyByATakeover(t *testing.T) {
 		"expiry":                        {(*lockStory).expire, true},
 		"kill":                          {func(s *lockStory) { s.a.to = s.now; s.expire() }, false},
 		"release":                       {func(s *lockStory) { s.tell(s.a, probe.Released, 1); s.expire() }, false},
-		"release that is reported late": {func(s *lockStory) { s.tell(s.b, probe.LockGranted, 2); s.tell(s.a, probe.Released, 1) }, false},
+		"release that is reported late": {func(s *lockStory) { s.tell(s.b, probe.Granted, 2); s.tell(s.a, probe.Released, 1) }, false},
 	} {
 		s := newLockStory(1)
 		c.happens(s)
@@ -197,7 +198,7 @@ func TestTakenOver_WaitsForTheRivalsWrite(t *testing.T) {
 	s := newLockStory(1)
 	struck := s.locks.struckBy(&fault{worker: s.a, span: span{from: s.now}})
 	s.now += storyTTL
-	s.tell(s.b, probe.LockGranted, 2)
+	s.tell(s.b, probe.Granted, 2)
 	if takenOver(struck, s.now+storyTTL, true) || takenOver(struck, s.now, false) || !takenOver(struck, s.now+storyTTL, false) {
 		t.Error("a grant alone must end the fault only after a delay, and only if writes cannot be seen")
 	}
@@ -236,11 +237,10 @@ func TestWriteReport_LocksAndAFailedCheck(t *testing.T) {
 	}
 }
 
-func TestRecord_ARunWithJobsIgnoresLocks(t *testing.T) {
+func TestRecord_ARunWithJobsIsUnchanged(t *testing.T) {
 	h, w := newHistory(1, 1), new(worker)
 	h.record(time.Second, w, probe.Report{Event: probe.LockCalled})
-	h.record(time.Second, w, probe.Report{Event: probe.LockGranted, Job: "leader", FencingToken: 1, TTLMs: 60_000})
-	if h.ttl != 0 || h.anyGrant() || w.asked != 0 || !slices.Equal(new(Options).checks(), jobChecks) {
-		t.Errorf("%+v", h)
+	if w.asked != 0 || slices.Contains(new(Options).checks(), checkInvariant) {
+		t.Error("a call about a lock counts as a poll for jobs, or JUnit has a new case")
 	}
 }

@@ -19,6 +19,8 @@ type lockHistory struct {
 	held int
 	// regular means that every copy kept making calls in the baseline, so that silence is a hang.
 	regular bool
+	// excused means that a round did not recover, but that the repeated baseline did no better.
+	excused bool
 }
 
 // hold is one lease of a lock or a slot.
@@ -42,7 +44,7 @@ func newLockHistory() *lockHistory {
 // recordLock notes a report about a worker, and returns whether it is a new grant.
 func (h *history) recordLock(now time.Duration, w *worker, report probe.Report) (isNew bool) {
 	l := h.locks.byLease[report.LeaseToken]
-	isGrant := report.Event == probe.LockGranted || report.Event == probe.Granted && report.Name == ""
+	isGrant := report.Event == probe.Granted && report.Name == ""
 	if isGrant && l == nil {
 		l, isNew = h.locks.add(now, report), true
 	}

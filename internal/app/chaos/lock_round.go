@@ -87,13 +87,13 @@ func (d *round) watchBaseline(ctx context.Context) {
 // also hold fewer locks, or fall silent, because it has finished its work.
 func (r *run) extendBaseline(ctx context.Context, rounds []*history) error {
 	first := r.baseline
-	for _, h := range rounds {
-		if h.locks.held < first.locks.held || len(h.silent) > 0 {
-			r.watch = max(r.watch, max(h.from, h.healed())-h.from+2*first.ttl)
-		}
-	}
-	if r.watch == 0 || ctx.Err() != nil {
+	recovered := func(h *history) bool { return h.locks.held >= first.locks.held && len(h.silent) == 0 }
+	suspects := slices.DeleteFunc(slices.Clone(rounds), recovered)
+	if len(suspects) == 0 || ctx.Err() != nil {
 		return nil
+	}
+	for _, h := range suspects {
+		r.watch = max(r.watch, max(h.from, h.healed())-h.from+2*first.ttl)
 	}
 	r.say("a round did not recover: repeating the baseline for %s, to see whether the faults are the cause", seconds(r.watch))
 	r.baseline = nil
@@ -103,10 +103,11 @@ func (r *run) extendBaseline(ctx context.Context, rounds []*history) error {
 	}
 	first.locks.held = min(first.locks.held, second.locks.held)
 	first.locks.regular = first.locks.regular && second.locks.regular
-	if !first.locks.regular {
-		for _, h := range rounds {
+	for _, h := range suspects {
+		if !first.locks.regular {
 			h.silent = nil
 		}
+		h.locks.excused = recovered(h)
 	}
 	return nil
 }

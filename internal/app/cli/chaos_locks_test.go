@@ -101,6 +101,10 @@ func TestBreak_CheckWithJobs(t *testing.T) {
 	if output, err := exec.Command("go", "build", "-o", shop, "../../../examples/worker").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
-	page := wantFaults(t, []string{"invariant"}, "--time", "1s", "--faults", "kill-worker", "--jobs", shopJobs, "--check", "holdfast job list; exit 1", "--", shop, "--shop")
-	wantInReport(t, page, "invoice-1", "Output of --check after round 1", "also in the baseline")
+	page := wantFaults(t, []string{"invariant"}, "--time", "1s", "--faults", "kill-worker", "--jobs", shopJobs, "--check", "holdfast job list; exit 1",
+		"--", "sh", "-c", `holdfast lease hold gpus --slots 3 -- true; holdfast lease hold once-$$ --temporary -- true; exec "$0" --shop`, shop)
+	wantInReport(t, page, "Output of --check after round 1", "also in the baseline")
+	if strings.Contains(page, "<td>gpus/slot-0") || strings.Contains(page, "<td>once-") {
+		t.Error("temporary locks or slots are checked as jobs")
+	}
 }

@@ -108,9 +108,7 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 		}
 	case *pb.AcquireLockRequest:
 		if lease := answer.(*pb.AcquireLockResponse).GetOutcome().GetAcquired(); lease != nil {
-			report := granted(lease, "", m.GetTtlMs())
-			report.Event = probe.LockGranted
-			reports = append(reports, report)
+			reports = append(reports, granted(lease, "", m.GetTtlMs()))
 		}
 	case *pb.RenewProcessLeaseRequest:
 		reports = append(reports, probe.Report{Event: probe.Renewed, Job: m.GetLease().GetProcessId(), LeaseToken: m.GetLease().GetLeaseToken(), TTLMs: m.GetTtlMs()})

@@ -38,7 +38,7 @@ func TestReportsOf_Locks(t *testing.T) {
 	got = append(got, reportsOf(acquire, &pb.AcquireLockResponse{Outcome: &pb.LockOutcome{Acquired: lease}}, nil)...)
 	got = append(got, reportsOf(&pb.RenewProcessLeaseRequest{Lease: lease, TtlMs: 6}, nil, nil)...)
 	want := []probe.Report{
-		{Event: probe.LockGranted, Job: "gpus/slot-1", LeaseToken: "l", FencingToken: 7, TTLMs: 5},
+		{Event: probe.Granted, Job: "gpus/slot-1", LeaseToken: "l", FencingToken: 7, TTLMs: 5},
 		{Event: probe.Renewed, Job: "gpus/slot-1", LeaseToken: "l", TTLMs: 6},
 	}
 	if !reflect.DeepEqual(got, want) {

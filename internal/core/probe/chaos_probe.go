@@ -29,18 +29,15 @@ const (
 // The events that nodes report: Asked when a client polls for work, LockCalled when any call about
 // a lock arrives, and the others just before the response to a call.
 const (
-	Asked     Event = "asked"
-	Submitted Event = "submitted"
-	Granted   Event = "granted"
-	Renewed   Event = "renewed"
-	Released  Event = "released"
-	Wrote     Event = "wrote"
+	Asked      Event = "asked"
+	LockCalled Event = "lock_called"
+	Submitted  Event = "submitted"
+	Granted    Event = "granted"
+	Renewed    Event = "renewed"
+	Released   Event = "released"
+	Wrote      Event = "wrote"
 	// Refused is a write that was rejected by fencing.
 	Refused Event = "refused"
-
-	LockCalled Event = "lock_called"
-	// LockGranted is a grant by AcquireLock. A lock that is claimed by its ID is Granted without a kind.
-	LockGranted Event = "lock_granted"
 )
 
 // Report is one event.
@@ -49,7 +46,8 @@ type Report struct {
 	Job   string `json:"job,omitempty"`
 	// FencingToken is 0 for a write without a fence.
 	FencingToken uint64 `json:"fencing_token,omitempty"`
-	// Name is the name of a step, the kind of a granted job, or the type of a written event.
+	// Name is the name of a step, the kind of a granted job, or the type of a written event. A lock,
+	// like anything that is claimed by its ID, is granted without a kind.
 	Name string `json:"name,omitempty"`
 	// Index tells steps of one name apart, as in a loop.
 	Index int `json:"index,omitempty"`
