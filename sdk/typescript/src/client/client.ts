@@ -46,8 +46,6 @@ export interface MessageOptions extends CallOptions {
   requestId?: string;
 }
 
-type Block<T> = (lock: Lock) => T | PromiseLike<T>;
-
 const maxJobsPerRequest = 1000;
 const maxUploadRounds = 3;
 /** The node acknowledges the submission only after this wait, so a longer one would prolong the uncertainty. */
@@ -457,9 +455,13 @@ export class Client {
    * If the lock is lost, its signal is aborted, and the call rejects with a `LockLostError` however the block ends.
    * In a job, take it inside a step: a handler that is suspended in the block may never end it.
    */
-  withLock<T>(name: string, block: Block<T>): Promise<T>;
-  withLock<T>(name: string, options: LockOptions, block: Block<T>): Promise<T>;
-  async withLock<T>(name: string, second: LockOptions | Block<T> = {}, third?: Block<T>): Promise<T> {
+  withLock<T>(name: string, block: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
+  withLock<T>(name: string, options: LockOptions, block: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
+  async withLock<T>(
+    name: string,
+    second: LockOptions | ((lock: Lock) => T | PromiseLike<T>) = {},
+    third?: (lock: Lock) => T | PromiseLike<T>,
+  ): Promise<T> {
     const [options, block] = typeof second === "function" ? [{}, second] : [second, third];
     if (typeof block !== "function") throw new TypeError("withLock needs a function as its last argument");
     if (requestGuard.blocks?.("a lock", "take it inside a step, or give the jobs a serialKey"))
