@@ -289,6 +289,45 @@ def test_a_block_that_ends_normally_after_a_loss_fails(app, name):
         asyncio.run(main())
 
 
+def test_a_block_that_raises_after_a_loss_fails_with_the_loss(app, name):
+    def main():
+        with app.lock(name) as lock:
+            lock._holder._loss = "of the test"
+            raise KeyError
+
+    with pytest.raises(LockLostError, match="of the test") as caught:
+        main()
+    assert isinstance(caught.value.__context__, KeyError)
+
+
+# Covers G7.
+def test_a_swallowed_cancellation_is_repeated(app, name):
+    async def main():
+        async with app.lock(name) as lock:
+            lock._holder._loss = "of the test"
+            lock._interrupt()
+            with pytest.raises(asyncio.CancelledError):
+                await forever()
+            await forever()
+
+    with pytest.raises(LockLostError, match="of the test"):
+        asyncio.run(main())
+
+
+def test_a_lock_that_could_block_or_cancel_the_wrong_task_warns(app, name, caplog):
+    async def main():
+        async with app.lock(name):
+            pass
+        assert not caplog.text
+        take(app, name)
+        assert "use `async with`" in caplog.text
+        lock = await asyncio.create_task(app.lock(name).__aenter__())
+        await lock.__aexit__(None, None, None)
+        assert "the task that acquired it has ended" in caplog.text
+
+    asyncio.run(main())
+
+
 @needs_311
 def test_a_loss_does_not_swallow_another_cancellation(app, name):
     async def main():

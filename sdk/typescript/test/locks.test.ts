@@ -84,6 +84,8 @@ void describe("locks", { concurrency: true }, () => {
     const types = [{ ttl: 1 }, { owner: "" }, { kind: 1 }, { temporary: "false" }, { reclaim: 1 }];
     for (const options of types)
       await assert.rejects(app.withLock("a", options as LockOptions, unreachable), TypeError);
+    await assert.rejects(app.withLock("a", 5000 as LockOptions, unreachable), TypeError);
+    await assert.rejects(app.withLock("a", unreachable as LockOptions, { maxWaitMs: 0 } as never), TypeError);
     const ranges = [{ ttlMs: 30 }, { ttlMs: 1e9 }, { maxWaitMs: -1 }, { slots: 0 }, { slots: 257 }, { slots: 1.5 }];
     for (const options of ranges) await assert.rejects(app.withLock("a", options, unreachable), RangeError);
     await assert.rejects(app.withLock("a", { signal: AbortSignal.abort("stop") }, unreachable), /^stop$/);

@@ -463,7 +463,8 @@ export class Client {
     third?: (lock: Lock) => T | PromiseLike<T>,
   ): Promise<T> {
     const [options, block] = typeof second === "function" ? [{}, second] : [second, third];
-    if (typeof block !== "function") throw new TypeError("withLock needs a function as its last argument");
+    if (typeof block !== "function" || typeof options !== "object" || (block === second && third !== undefined))
+      throw new TypeError("withLock takes a name, optionally an object of options, and then a function");
     if (requestGuard.blocks?.("a lock", "take it inside a step, or give the jobs a serialKey"))
       return new Promise(() => undefined);
     const request = lockRequest(name, options);

@@ -20,6 +20,7 @@ from .._jobs.options import check_options
 from .._leasing.lock_holder import Holder
 from .._leasing.lock_wait import LockRequest, too_old
 from .._runtime import io
+from .._runtime.io import log
 from .._transport.registry import Listing, Registry
 from .._transport.transport import TRANSIENT
 from .._values.codec import Duration, Message, seconds, time_of
@@ -27,6 +28,7 @@ from .._values.codec import Duration, Message, seconds, time_of
 _MAX_SLOTS = 256
 _OBSERVE_MS = 25_000
 """It is below the idle timeout of common proxies."""
+_CANCEL_AGAIN_SECONDS = 1
 
 
 class LockOptions(TypedDict, total=False):
@@ -74,8 +76,9 @@ class Lock:
     """A distributed lock, from `Holdfast.lock`. It serves for one `async with` or `with` block.
 
     The lock renews itself, and is released when its block has ended. If it is lost, an `async with`
-    block is canceled before another owner can get the lock, and raises LockLostError. So does a
-    block of either sort that ends normally after a loss.
+    block is canceled before another owner can get the lock, and again every second until it ends.
+    After a loss, a block of either sort raises LockLostError, even if it returns or raises another
+    Exception.
 
     Nothing interrupts a `with` block, code that blocks the event loop, or a thread that the block
     has started. Such code must call `check` before each effect, or pass on the `fencing_token`.
@@ -87,7 +90,7 @@ class Lock:
         self._lease: Message = {}
         self._task: asyncio.Task[Any] | None = None
         """It runs the `async with` block."""
-        self._interrupted = False
+        self._own_cancels = 0
         self._earlier_cancels = 0
 
     @property
@@ -121,6 +124,13 @@ class Lock:
 
     def __enter__(self) -> Self:
         holder = self._begin(lambda: None)
+        with contextlib.suppress(RuntimeError):
+            asyncio.get_running_loop()
+            log.warning(
+                "lock %s: `with` blocks the event loop, and waits for ever if another task on "
+                "that loop holds the lock: use `async with`",
+                self.name,
+            )
         try:
             io.block_on(holder.acquire())
             self._lease = holder.waiter.lease
@@ -130,10 +140,9 @@ class Lock:
             raise
         return self
 
-    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+    def __exit__(self, _: object, error: BaseException | None, _traceback: object) -> None:
         try:
-            if error_type is None:
-                self.check()
+            self._check_at_exit(error)
         finally:
             self._end()
 
@@ -153,25 +162,47 @@ class Lock:
             await self._end_async()
             raise
         self._task = asyncio.current_task()
-        if sys.version_info >= (3, 11) and self._task:
-            self._earlier_cancels = self._task.cancelling()
+        if self._task:
+            self._task.add_done_callback(self._warn_of_ended_task)
+            if sys.version_info >= (3, 11):
+                self._earlier_cancels = self._task.cancelling()
         return self
 
-    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+    async def __aexit__(self, _: object, error: BaseException | None, _traceback: object) -> None:
         task, self._task = self._task, None
-        only_interrupted = self._interrupted
-        if sys.version_info >= (3, 11) and task and self._interrupted:
-            # The cancellation of a timeout or a shutdown must still reach whoever has asked for it.
-            only_interrupted = task.uncancel() <= self._earlier_cancels
+        only_interrupted = self._own_cancels > 0
+        if task:
+            task.remove_done_callback(self._warn_of_ended_task)
+            if sys.version_info >= (3, 11):
+                # The cancellation of a timeout or a shutdown must still reach whoever asked for it.
+                for _ in range(self._own_cancels):
+                    only_interrupted = task.uncancel() <= self._earlier_cancels
         try:
-            if not error_type or (only_interrupted and error_type is asyncio.CancelledError):
+            if only_interrupted and isinstance(error, asyncio.CancelledError):
                 self.check()
+            self._check_at_exit(error)
         finally:
             await self._end_async()
 
+    def _check_at_exit(self, error: BaseException | None) -> None:
+        """A loss has many disguises, such as a task group's ExceptionGroup or a store's error."""
+        if isinstance(error, LockLostError) and error.name == self.name:
+            return
+        if error is None or isinstance(error, Exception):
+            self.check()
+
     def _interrupt(self) -> None:
-        if self._task:
-            self._interrupted = self._task.cancel()
+        """Repeats itself, because code can swallow a cancellation, as wait_for does before 3.12."""
+        if self._task and self._task.cancel():
+            self._own_cancels += 1
+            self._task.get_loop().call_later(_CANCEL_AGAIN_SECONDS, self._interrupt)
+
+    def _warn_of_ended_task(self, _: object) -> None:
+        log.warning(
+            "lock %s: the task that acquired it has ended, so a loss will cancel nothing: acquire "
+            "it in the task that does the work, and limit the wait with max_wait, not wait_for",
+            self.name,
+        )
 
     def _begin(self, on_loss: Callable[[], None]) -> Holder:
         """The holder exists before its wait, so a grant that crosses a cancellation is released."""
