@@ -24,9 +24,11 @@ func (j *roundChecker) checkLocks(baseline *lockHistory) {
 	if j.locks.excused {
 		j.addUnknown(checkFewerLocks, roundName(j.number), noKind, "did not recover, but a baseline of the same length also lost locks or fell silent: either the program finishes its work, or this machine is too busy for its TTL")
 	}
+	const fewer = "after the faults, but at least %d throughout the baseline: a worker that loses a lock must wait for it again"
 	if j.locks.held < baseline.held {
-		j.add(LevelFault, checkFewerLocks, "locks", noKind, j.to, "at most %d held after the faults, but at least %d throughout the baseline: a worker that loses a lock must wait for it again",
-			j.locks.held, baseline.held)
+		j.add(LevelFault, checkFewerLocks, "locks", noKind, j.to, "at most %d held "+fewer, j.locks.held, baseline.held)
+	} else if j.locks.lasting < baseline.lasting {
+		j.add(LevelFault, checkFewerLocks, "locks", noKind, j.to, "at most %d held for %v or longer "+fewer, j.locks.lasting, lastingAge, baseline.lasting)
 	}
 }
 

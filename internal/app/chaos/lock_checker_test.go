@@ -27,7 +27,7 @@ type lockStory struct {
 func newLockStory(number int) *lockStory {
 	s := &lockStory{history: newHistory(number, 1), now: time.Second}
 	s.locks = newLockHistory()
-	s.locks.held, s.locks.regular = 1, true
+	s.locks.held, s.locks.lasting, s.locks.regular = 1, 1, true
 	s.a, s.b = &worker{name: workerName(0)}, &worker{index: 1, name: workerName(1)}
 	s.workers = []*worker{s.a, s.b}
 	s.tell(s.a, probe.Granted, 1)
@@ -112,6 +112,7 @@ func TestCheckLocks_Rules(t *testing.T) {
 		{"a command that outlives its killed worker", func(s *lockStory) { s.a.to = s.now; s.expire(); s.writeAfter(late) }, ""},
 		{"a token that the holder gave to another worker", func(s *lockStory) { s.expire(); s.now += late; s.write(s.b, 1) }, ""},
 		{"fewer locks", func(s *lockStory) { s.locks.held = 0 }, checkFewerLocks},
+		{"only brief locks", func(s *lockStory) { s.locks.lasting = 0 }, checkFewerLocks},
 		{"a round that the repeated baseline excuses", func(s *lockStory) { s.locks.excused = true }, ""},
 		{"more locks", func(s *lockStory) { s.locks.held = 2 }, ""},
 		{"a silent worker", func(s *lockStory) { s.silent = []*worker{s.b} }, checkHangs},

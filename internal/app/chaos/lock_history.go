@@ -17,11 +17,16 @@ type lockHistory struct {
 	byLease map[string]*hold
 	// held is the fewest locks that were held at once in the baseline, or the most after the faults.
 	held int
+	// lasting is the same for leases that are at least lastingAge old, so that a brief lock, such as
+	// one for an order, cannot make up for a missing leader.
+	lasting int
 	// regular means that every copy kept making calls in the baseline, so that silence is a hang.
 	regular bool
 	// excused means that a round did not recover, but that the repeated baseline did no better.
 	excused bool
 }
+
+const lastingAge = time.Second
 
 // hold is one lease of a lock or a slot.
 type hold struct {
@@ -121,6 +126,15 @@ func (h *lockHistory) heldAt(now, since time.Duration) (held []*hold) {
 		}
 	}
 	return held
+}
+
+func countLasting(held []*hold, now time.Duration) int {
+	return countFunc(held, func(l *hold) bool { return now-l.granted >= lastingAge })
+}
+
+// matches reports whether as many locks are held as in the baseline.
+func (h *lockHistory) matches(baseline *lockHistory) bool {
+	return h.held >= baseline.held && h.lasting >= baseline.lasting
 }
 
 // typicalHold is the median length of the leases, of which there must be one.

@@ -74,11 +74,14 @@ func (d *round) await(ctx context.Context, limit time.Duration, condition func(*
 // watchBaseline learns what the program does when it is left alone.
 func (d *round) watchBaseline(ctx context.Context) {
 	retry.Sleep(ctx, warmUp)
-	from, fewest := d.now(), math.MaxInt
+	from, fewest, fewestLasting := d.now(), math.MaxInt, math.MaxInt
 	d.await(ctx, MaxTime, func(h *history) bool {
-		fewest = min(fewest, len(h.locks.heldAt(d.now(), 0)))
+		held := h.locks.heldAt(d.now(), 0)
+		fewest = min(fewest, len(held))
+		fewestLasting = min(fewestLasting, countLasting(held, d.now()))
+		h.locks.held, h.locks.lasting = fewest, fewestLasting
 		window := max(h.ttl, steadyTime)
-		h.locks.held, h.locks.regular = fewest, len(d.silentWorkers(d.now()-window)) == 0
+		h.locks.regular = len(d.silentWorkers(d.now()-window)) == 0
 		return d.now() > from+max(window, d.watch)
 	})
 }
@@ -87,7 +90,7 @@ func (d *round) watchBaseline(ctx context.Context) {
 // also hold fewer locks, or fall silent, because it has finished its work.
 func (r *run) extendBaseline(ctx context.Context, rounds []*history) error {
 	first := r.baseline
-	recovered := func(h *history) bool { return h.locks.held >= first.locks.held && len(h.silent) == 0 }
+	recovered := func(h *history) bool { return h.locks.matches(first.locks) && len(h.silent) == 0 }
 	suspects := slices.DeleteFunc(slices.Clone(rounds), recovered)
 	if len(suspects) == 0 || ctx.Err() != nil {
 		return nil
@@ -102,6 +105,7 @@ func (r *run) extendBaseline(ctx context.Context, rounds []*history) error {
 		return err
 	}
 	first.locks.held = min(first.locks.held, second.locks.held)
+	first.locks.lasting = min(first.locks.lasting, second.locks.lasting)
 	first.locks.regular = first.locks.regular && second.locks.regular
 	for _, h := range suspects {
 		if !first.locks.regular {
@@ -200,10 +204,12 @@ func (d *round) awaitRecovery(ctx context.Context) {
 	retry.Sleep(ctx, max(d.baseline.ttl, grace))
 	reset := d.resetWorkers()
 	d.await(ctx, d.allowance(), func(h *history) bool {
-		h.locks.held = max(h.locks.held, len(h.locks.heldAt(d.now(), reset)))
+		held := h.locks.heldAt(d.now(), reset)
+		h.locks.held = max(h.locks.held, len(held))
+		h.locks.lasting = max(h.locks.lasting, countLasting(held, d.now()))
 		if d.baseline.locks.regular {
 			h.silent = d.silentWorkers(reset)
 		}
-		return h.locks.held >= d.baseline.locks.held && len(h.silent) == 0
+		return h.locks.matches(d.baseline.locks) && len(h.silent) == 0
 	})
 }

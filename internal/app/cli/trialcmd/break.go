@@ -261,7 +261,10 @@ func (g *group) breakWorker(ctx context.Context, f *breakFlags) error {
 		})
 	}
 	if err == nil && !verdict.Failed() && verdict.Faults == 0 {
-		err = fmt.Errorf("no fault was injected, so nothing was tested: add more %s, --time or --faults", tested)
+		err = errors.New("no fault was injected, so nothing was tested: add more jobs, --time or --faults")
+		if f.Locks {
+			err = errors.New("no fault was injected, so nothing was tested: add more --time, or --faults that apply to locks, as all but bad-answers do")
+		}
 	}
 	// Without this case, CI would show the run as passed, or show the file of an earlier run.
 	if err != nil || verdict.Stopped {
