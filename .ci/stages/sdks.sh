@@ -65,7 +65,7 @@ stage-guides() {
 	npm run --silent guides
 }
 
-long_scenarios='^(TestAgents|TestBreak|TestDeployCheck|TestReplay)'
+long_scenarios='^(TestAgents|TestBreak|TestDeployCheck|TestLockedCounter|TestReplay)'
 released_programs=ReleasedProgram
 
 stage-scenarios() { scenario_tests -skip "$long_scenarios|$released_programs"; }

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log"
+	"net/http"
 	"os"
 	"strconv"
 	"time"
@@ -15,12 +17,15 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// This file is the Go caller of the failover scenarios. README.md specifies its calls.
+// This file is the Go caller of the failover and lock scenarios. README.md specifies its calls.
 
 func runCaller(call, argument string) error {
 	ctx := context.Background()
-	if call == "idle" {
+	switch call {
+	case "idle":
 		return runIdleWorkers(ctx, argument)
+	case "increment":
+		return increment(argument, os.Getenv("HOLDFAST_FENCING_TOKEN"))
 	}
 	c, err := client.Dial(nil)
 	if err != nil {
@@ -36,6 +41,8 @@ func runCaller(call, argument string) error {
 		return watchChanges(ctx, c, argument)
 	case "lock":
 		return holdLock(ctx, c, argument)
+	case "count":
+		return keepCounting(ctx, c, argument)
 	}
 	return fmt.Errorf("unknown call %q", call)
 }
@@ -96,6 +103,48 @@ func holdLock(ctx context.Context, c *client.Client, name string) error {
 		return err
 	}
 	return lease.Release(ctx)
+}
+
+// The callers of the other languages have the same lock and TTL.
+const (
+	counterLock = "locks/counter"
+	counterTTL  = 5 * time.Second
+)
+
+func keepCounting(ctx context.Context, c *client.Client, url string) error {
+	for {
+		lease, err := client.Lock(ctx, c, counterLock, counterTTL, client.WithTemporary())
+		if err != nil {
+			return err
+		}
+		if err := increment(url, fmt.Sprint(lease.Fence().FencingToken)); err != nil {
+			return err
+		}
+		if lease.Err() != nil {
+			reportProgress()
+		}
+		if err := lease.Release(ctx); err != nil {
+			log.Print(err) // the client retries it in the background
+		}
+	}
+}
+
+// increment ignores a loss of the lock, so that a late write reaches the store.
+func increment(url, token string) error {
+	read, err := http.Post(url+"/read/"+token, "", nil)
+	if err != nil {
+		return err
+	}
+	defer read.Body.Close()
+	var value int
+	if _, err := fmt.Fscan(read.Body, &value); err != nil {
+		return err
+	}
+	written, err := http.Post(fmt.Sprintf("%s/write/%s/%d", url, token, value+1), "", nil)
+	if err != nil {
+		return err
+	}
+	return written.Body.Close()
 }
 
 func runIdleWorkers(ctx context.Context, count string) error {

@@ -1,12 +1,13 @@
-"""The Python caller of the failover scenarios: see sdk/scenarios/README.md."""
+"""The Python caller of the failover and lock scenarios: see sdk/scenarios/README.md."""
 
 import asyncio
 import os
 import sys
+import urllib.request
 
 import scenario_hosts
 
-from holdfast_sdk import Holdfast, Run, Worker
+from holdfast_sdk import Holdfast, LockLostError, Run, Worker
 
 
 def report() -> None:
@@ -29,6 +30,24 @@ async def await_result(job_id: str) -> None:
     report()
 
 
+async def keep_counting(url: str) -> None:
+    app = Holdfast()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    # This blocks, so that no cancellation keeps a late write from reaching the store.
+    def post(path: str) -> bytes:
+        with opener.open(f"{url}/{path}", data=b"") as response:
+            return bytes(response.read())
+
+    while True:
+        try:
+            async with app.lock("locks/counter", ttl=5) as lock:
+                value = int(post(f"read/{lock.fencing_token}"))
+                post(f"write/{lock.fencing_token}/{value + 1}")
+        except LockLostError:
+            report()
+
+
 async def idle(count: str) -> None:
     async def handler(run: Run, input: None) -> None:
         pass
@@ -45,5 +64,6 @@ async def idle(count: str) -> None:
 
 if __name__ == "__main__":
     scenario_hosts.install()
-    call = {"submit": submit, "await": await_result, "idle": idle}[os.environ["SCENARIO_CALL"]]
+    calls = {"submit": submit, "await": await_result, "count": keep_counting, "idle": idle}
+    call = calls[os.environ["SCENARIO_CALL"]]
     asyncio.run(call(sys.argv[1]))

@@ -1,6 +1,6 @@
-// The caller of the failover scenarios: see sdk/scenarios/README.md.
+// The caller of the failover and lock scenarios: see sdk/scenarios/README.md.
 import { setTimeout as sleep } from "node:timers/promises";
-import { Holdfast } from "holdfast-sdk";
+import { Holdfast, LockLostError } from "holdfast-sdk";
 
 const app = new Holdfast();
 const argument = process.argv[2] ?? "";
@@ -20,4 +20,33 @@ async function awaitResult(id: string): Promise<void> {
   console.log("ok");
 }
 
-await (process.env.SCENARIO_CALL === "submit" ? submit(argument) : awaitResult(argument));
+async function keepCounting(url: string): Promise<never> {
+  // This ignores the lock's signal, so that a late write reaches the store.
+  async function post(path: string): Promise<string> {
+    const response = await fetch(`${url}/${path}`, { method: "POST" });
+    return response.text();
+  }
+
+  for (;;) {
+    try {
+      await app.withLock("locks/counter", { ttlMs: 5000 }, async (lock) => {
+        const value = Number(await post(`read/${lock.fencingToken}`));
+        await post(`write/${lock.fencingToken}/${value + 1}`);
+      });
+    } catch (error) {
+      if (!(error instanceof LockLostError)) throw error;
+      console.log("ok");
+    }
+  }
+}
+
+switch (process.env.SCENARIO_CALL) {
+  case "submit":
+    await submit(argument);
+    break;
+  case "count":
+    await keepCounting(argument);
+    break;
+  default:
+    await awaitResult(argument);
+}
