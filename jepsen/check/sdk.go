@@ -8,12 +8,15 @@ import (
 )
 
 // This file arranges the history of the sdk workload for its checkers. They rely on what clients
-// and handlers report, and order attempts by their fencing tokens, so no clock decides a verdict.
+// and handlers report, and order attempts by their fencing tokens, so no clock decides a verdict
+// about a job.
 
 // sdkRun is the history of the sdk workload.
 type sdkRun struct {
 	// jobs has an entry for each plan, also for those of children.
 	jobs []*sdkJob
+	// locks has the reports about locks, which belong to no job.
+	locks []history.Report
 	// stored is nil if the run did not finish.
 	stored     *history.Stored
 	violations []Violation
@@ -53,6 +56,10 @@ func newSDKRun(h history.SDK) *sdkRun {
 		byName[j.Name] = j
 	}
 	for _, r := range h.Reports {
+		if r.Type == history.ReportHeld {
+			run.locks = append(run.locks, r)
+			continue
+		}
 		j := byName[r.Name]
 		if j == nil {
 			j = byID[r.Job] // a gateway knows only the ID

@@ -235,3 +235,32 @@ func TestCheckSDKPermits(t *testing.T) {
 		{"an at-most-once step runs twice", OnceRunsOnce, func(s sdkStory) { s.Plans[0].Acts[1].Type = history.ActOnce }},
 	})
 }
+
+func TestCheckSDKLocks(t *testing.T) {
+	held := func(process, lock string, token uint64, beganMs, checkedMs int64) history.Report {
+		hold := history.SDKHold{Lock: lock, Token: token, BeganMs: beganMs, CheckedMs: checkedMs}
+		return history.Report{Type: history.ReportHeld, Process: process, Hold: hold}
+	}
+	const python, typescript = "python-worker1.0", "typescript-worker1.0"
+	// after adds reports to those of a Python worker that trusted lock a from 100 to 200 ms.
+	after := func(reports ...history.Report) func(sdkStory) {
+		return func(s sdkStory) {
+			s.Stored.LockLanguages = []string{"python", "typescript"}
+			s.Reports = append(s.Reports, held(python, "a", 5, 100, 100), held(python, "a", 5, 100, 200))
+			s.Reports = append(s.Reports, reports...)
+		}
+	}
+	successor := held(typescript, "a", 6, 200, 300)
+	testSDKChecker(t, "sdk locks", []sdkCase{
+		{"a handover within a millisecond", "", after(successor)},
+		{"an earlier hold is reported late", "", after(held(typescript, "a", 4, 50, 90))},
+		{"another lock is held meanwhile", "", after(held(typescript, "b", 4, 150, 160))},
+		{"two holders", TrustEndsFirst, after(held(typescript, "a", 6, 199, 199))},
+		{"a check passes after a pause", TrustEndsFirst, after(successor, held(python, "a", 5, 100, 900))},
+		{"a smaller token", HoldersGetNewTokens, after(held(typescript, "a", 4, 300, 300))},
+		{"a worker gets its token again", HoldersGetNewTokens, after(held(typescript, "b", 6, 300, 300), held(python, "a", 5, 300, 300))},
+		{"a language gets no grant", LocksAreGranted, after()},
+		{"a lock fails", LocksAreGranted, after(successor, history.Report{Type: history.ReportHeld, Process: python, Error: "Internal"})},
+		{"a run that was cut short", "", func(s sdkStory) { s.Stored = nil }},
+	})
+}

@@ -149,6 +149,9 @@ const (
 	SlotsLimitHolders Sentence = "a semaphore has no more holders than slots, and each holder learns the number of its slot"
 	// Covers G3.
 	TokensOutliveLocks Sentence = "the fencing tokens of a temporary lock still grow after its deletion"
+	// Covers G3.
+	HoldersGetNewTokens Sentence = "each holder of a lock has a greater fencing token than the previous one"
+	LocksAreGranted     Sentence = "the workers of every language get a lock, and its only error is its loss"
 )
 
 // The checked guarantees of trees.
@@ -408,6 +411,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"sdk streams", v, ofSDK(checkSDKStreams)},
 		{"sdk values", v, ofSDK(checkSDKValues)},
 		{"sdk permits", v, ofSDK(checkSDKPermits)},
+		{"sdk locks", v, ofSDK(checkSDKLocks)},
 		{"sdk archive", v, ofSDK(checkSDKArchive)},
 		{"bank", v, checkBank},
 		{"conversations", v, checkConversations},

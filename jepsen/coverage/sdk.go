@@ -1,26 +1,18 @@
 package coverage
 
-import (
-	"strings"
-
-	"github.com/holdfast-registry/holdfast/jepsen/history"
-)
+import "github.com/holdfast-registry/holdfast/jepsen/history"
 
 // handovers counts the results of steps that a worker of another language has received in a replay.
 func handovers(h *history.History) int {
-	language := func(r history.Report) string {
-		name, _, _ := strings.Cut(r.Process, "-")
-		return name
-	}
 	executedIn := make(map[string]string)
 	for _, r := range h.SDK.Reports {
 		if r.Type == history.ReportExecuted {
-			executedIn[r.Value.ID()] = language(r)
+			executedIn[r.Value.ID()] = r.Language()
 		}
 	}
 	return count(h.SDK.Reports, func(r history.Report) bool {
 		first, isStep := executedIn[r.Value.ID()]
-		return r.Type == history.ReportReceived && isStep && first != language(r)
+		return r.Type == history.ReportReceived && isStep && first != r.Language()
 	})
 }
 

@@ -99,6 +99,8 @@ type Report struct {
 	Key   string `json:"key,omitempty"`
 	Chunk *Chunk `json:"chunk,omitempty"`
 	Error string `json:"error,omitempty"`
+	// Hold is set in a [ReportHeld] that has no Error.
+	Hold SDKHold `json:"hold,omitzero"`
 	// In the conversations workload, Name is a key. Continues counts a job's earlier generations, and
 	// Retries the requests of a sender that had no definite response.
 	Message   Message `json:"message,omitzero"`
@@ -109,6 +111,25 @@ type Report struct {
 	NowMs uint64 `json:"now_ms,omitempty"`
 	// StartToken is that of the attempt which started this run of the workflow's function.
 	StartToken uint64 `json:"start_token,omitempty"`
+}
+
+// Language returns the language of the process that made the report.
+func (r Report) Language() string {
+	language, _, _ := strings.Cut(r.Process, "-")
+	return language
+}
+
+// SDKLockPrefix begins the names of the locks for which the workers of the sdk workload contend.
+const SDKLockPrefix = "locks/"
+
+// SDKHold is a period in which a worker trusted a lock. Its times are Unix milliseconds.
+type SDKHold struct {
+	Lock  string `json:"lock"`
+	Token uint64 `json:"token"`
+	// BeganMs is read after the grant, and CheckedMs before a check that passed. So a pause can hide
+	// an overlap, but cannot create one.
+	BeganMs   int64 `json:"began_ms"`
+	CheckedMs int64 `json:"checked_ms"`
 }
 
 // ReportType says what a report is about.
@@ -135,6 +156,8 @@ const (
 	// ReportLateWrite is a write that a gateway delivers after a later attempt has begun. Its Call
 	// names the call of the job API.
 	ReportLateWrite ReportType = "late_write"
+	// ReportHeld is a check of a lock that has passed, or any Error of a lock other than its loss.
+	ReportHeld ReportType = "held"
 	// ReportCommitted is a transaction of the bank whose commit was acknowledged.
 	ReportCommitted ReportType = "committed"
 	// ReportAborted is any other one. It may have committed if there is an Error.
@@ -176,6 +199,8 @@ type Stored struct {
 	Backlog uint64 `json:"backlog,omitempty"`
 	// Permits counts the steps that have a permit or wait for one.
 	Permits uint64 `json:"permits,omitempty"`
+	// LockLanguages are the languages whose workers contended for locks.
+	LockLanguages []string `json:"lock_languages,omitempty"`
 	// Bank is the only field that the bank workload sets.
 	Bank *Bank `json:"bank,omitempty"`
 	// Conversations is the only field that the conversations workload sets.

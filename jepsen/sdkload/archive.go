@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
@@ -49,6 +50,9 @@ func (l *Load) startArchivers(load context.Context) {
 
 // readStored reads all jobs, lets the archivers empty the backlog, and reads the archive.
 func (l *Load) readStored(ctx context.Context) (stored history.Stored, err error) {
+	for _, in := range l.languages {
+		stored.LockLanguages = append(stored.LockLanguages, in.name)
+	}
 	if stored.Jobs, err = l.readJobs(registry.WithLargeValues(ctx)); err != nil {
 		return stored, fmt.Errorf("read the jobs: %w", err)
 	}
@@ -76,6 +80,9 @@ func (o Options) readJobs(ctx context.Context) (jobs []history.Job, err error) {
 		return nil, err
 	}
 	for _, record := range records {
+		if strings.HasPrefix(record.ID, history.SDKLockPrefix) {
+			continue // a temporary lock can be deleted before its events are read
+		}
 		job, err := o.withEvents(ctx, &record)
 		if err != nil {
 			return nil, err

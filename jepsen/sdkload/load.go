@@ -1,7 +1,7 @@
 // Package sdkload has the workloads that run the SDKs and PostgreSQL. [Load] is Python and
-// TypeScript clients and workers that use the job API, and archivers that copy their jobs. [Bank]
-// moves money through the outbox and SQL steps. Both inject faults into their processes, while the
-// nemeses do the same to the nodes. So do [Conversations], which sends signals to Go workers, and
+// TypeScript clients and workers that use the job API and locks, and archivers that copy their jobs.
+// [Bank] moves money through the outbox and SQL steps. Both inject faults into their processes, while
+// the nemeses do the same to the nodes. So do [Conversations], which sends signals to Go workers, and
 // [Workflows], which runs generated Go, Python and TypeScript workflows.
 package sdkload
 
@@ -71,6 +71,8 @@ type Load struct {
 	finished map[string]bool
 	// unfinished counts the jobs whose client is not done.
 	unfinished int
+	// granted has the languages in which a worker has held a lock.
+	granted map[string]bool
 }
 
 // New builds the programs and starts PostgreSQL. The caller must close the load.
@@ -88,7 +90,7 @@ func New(ctx context.Context, options Options) (*Load, error) {
 	}
 	l := &Load{
 		languages: languages, clients: newGroup(), workers: newGroup(), archivers: newGroup(),
-		latest: make(map[string]uint64), finished: make(map[string]bool),
+		latest: make(map[string]uint64), finished: make(map[string]bool), granted: make(map[string]bool),
 	}
 	l.supervisor = newSupervisor(options, database, l.record)
 	return l, nil
@@ -134,6 +136,8 @@ func (l *Load) record(report history.Report) {
 	switch report.Type {
 	case history.ReportBegan:
 		l.update(func() { l.latest[report.Job] = max(l.latest[report.Job], report.Token) })
+	case history.ReportHeld:
+		l.update(func() { l.granted[report.Language()] = true })
 	case history.ReportResult:
 		l.update(func() {
 			l.finished[report.Name] = true
@@ -183,6 +187,8 @@ func (l *Load) Finish(ctx context.Context) error {
 	finishing, cancel := context.WithTimeout(ctx, finishTimeout)
 	defer cancel()
 	l.await(finishing, func() bool { return l.unfinished == 0 })
+	// The faults of a short run can keep a language from every lock.
+	l.await(finishing, func() bool { return len(l.granted) == len(l.languages) })
 	// No job may finish between the reads of the cluster and of the archive.
 	if err := errors.Join(l.clients.stop(), l.workers.stop()); err != nil {
 		return err

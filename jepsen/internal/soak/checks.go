@@ -18,6 +18,9 @@ import (
 
 const lockID = "fencing-check"
 
+// workerLockPrefix begins the names of the workers' temporary locks, which outlast their jobs by 10 s.
+const workerLockPrefix = "locks/"
+
 // checkNodes finds the nodes that have exited by themselves. It must not run during a kill.
 func (s *soak) checkNodes() error {
 	return forEach(s.cluster.Nodes(), func(node *localcluster.Node) error {
@@ -44,12 +47,14 @@ func (s *soak) awaitIdle(ctx context.Context) error {
 		if err := s.database.QueryRowContext(ctx, "SELECT count(*) FROM holdfast_outbox").Scan(&rows); err != nil {
 			return err
 		}
-		running, err := s.admin.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusRunning}, registry.PageRequest{})
+		running, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+			return s.admin.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusRunning}, page)
+		})
 		if err != nil {
 			return err
 		}
-		for _, job := range running.Items {
-			if job.ID != lockID {
+		for _, job := range running {
+			if job.ID != lockID && !strings.HasPrefix(job.ID, workerLockPrefix) {
 				return fmt.Errorf("job %s is unfinished", job.ID)
 			}
 		}

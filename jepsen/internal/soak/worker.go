@@ -37,7 +37,7 @@ func retries() []work.Option {
 }
 
 // RunWorker runs the Go worker, which responds to each line of input with its measures. soak.py and
-// soak.ts in jepsen/sdkload/programs do the same.
+// soak.ts in jepsen/sdkload/programs do the same, and also take locks.
 func RunWorker(ctx context.Context, in io.Reader, out io.Writer) error {
 	cluster, err := client.Dial(strings.Split(os.Getenv("HOLDFAST_ADDRS"), ","), client.WithEnvironment())
 	if err != nil {

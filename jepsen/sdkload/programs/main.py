@@ -10,10 +10,21 @@ import itertools
 import json
 import os
 import random
+import signal
 import sys
+import time
 from typing import Any
 
-from holdfast_sdk import Backoff, Holdfast, RetryableError, Run, StepError, Worker
+from holdfast_sdk import (
+    Backoff,
+    Holdfast,
+    Lock,
+    LockLostError,
+    RetryableError,
+    Run,
+    StepError,
+    Worker,
+)
 
 Plan = dict[str, Any]
 
@@ -23,6 +34,7 @@ PADDING_BYTES = 530_000
 BACKOFF = Backoff(first=0.05, longest=0.2)
 LIMIT_KEY = "gpu"
 ESTIMATE, USAGE, BUDGET = 10, 7, 1_000_000
+LOCKS = ("locks/a", "locks/b")
 
 app = Holdfast(call_timeout=600)
 counter = itertools.count()
@@ -131,11 +143,45 @@ async def handle(run: Run, plan: Plan) -> str:
     return await Attempt(run, plan).handle()
 
 
-def work() -> None:
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+async def hold(lock: Lock, ttl: float) -> None:
+    """Reports each check that passes. One hold in ten is long enough to need renewals."""
+    began_ms = now_ms()
+    duration_ms = 1500 * ttl if random.random() < 0.1 else 200
+    fields = {"lock": lock.name, "token": lock.fencing_token, "began_ms": began_ms}
+    checked_ms = began_ms
+    while checked_ms < began_ms + duration_ms:
+        await asyncio.sleep(0.1)
+        # A check follows every sleep, because that after a pause is the likeliest to be wrong.
+        checked_ms = now_ms()
+        lock.check()
+        report("held", hold={**fields, "checked_ms": checked_ms})
+
+
+async def contend(name: str, ttl: float) -> None:
+    try:
+        while True:
+            with contextlib.suppress(LockLostError):
+                async with app.lock(name, ttl=ttl) as lock:
+                    await hold(lock, ttl)
+    except Exception as error:
+        report("held", error=repr(error))
+
+
+async def work() -> None:
     app.job("strict", version=1)(handle)
     app.job("lenient")(handle)
     lease_ttl = int(os.environ["LEASE_TTL_MS"]) / 1000
-    Worker(app, concurrency=6, lease_ttl=lease_ttl, drain_timeout=0.2).run()
+    worker = Worker(app, concurrency=6, lease_ttl=lease_ttl, drain_timeout=0.2)
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.stop)
+    contenders = [asyncio.create_task(contend(name, lease_ttl)) for name in LOCKS]
+    await worker.serve()
+    for contender in contenders:
+        contender.cancel()
+    await asyncio.wait(contenders)
 
 
 async def submit(plan: Plan) -> str:
@@ -206,6 +252,6 @@ async def serve_plans() -> None:
 if __name__ == "__main__":
     report("ready")
     if sys.argv[1] == "worker":
-        work()
+        asyncio.run(work())
     else:
         asyncio.run(serve_plans())

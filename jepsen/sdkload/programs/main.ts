@@ -3,7 +3,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Holdfast, RetryableError, StepError, type Run } from "holdfast-sdk";
+import { Holdfast, LockLostError, RetryableError, StepError, type Lock, type Run } from "holdfast-sdk";
 
 interface Plan {
   name: string;
@@ -31,6 +31,7 @@ const retries = { attempts: 0, backoff: { firstMs: 50, longestMs: 200 } };
 const limits = { limitKeys: ["gpu"], estimate: { tokens: 10 } };
 const usage = { tokens: 7 };
 const budget = { tokens: 1_000_000 };
+const locks = ["locks/a", "locks/b"];
 
 const app = new Holdfast({ retryForMs: 600_000 });
 let counter = 0;
@@ -135,11 +136,39 @@ class Attempt {
   }
 }
 
+/** Reports each check that passes. One hold in ten is long enough to need renewals. */
+async function hold(name: string, lock: Lock, ttlMs: number): Promise<void> {
+  const beganMs = Date.now();
+  const durationMs = Math.random() < 0.1 ? 1.5 * ttlMs : 200;
+  let checkedMs = beganMs;
+  while (checkedMs < beganMs + durationMs) {
+    await sleep(100);
+    // A check follows every sleep, because that after a pause is the likeliest to be wrong.
+    checkedMs = Date.now();
+    lock.check();
+    report("held", { hold: { lock: name, token: lock.fencingToken, began_ms: beganMs, checked_ms: checkedMs } });
+  }
+}
+
+async function contend(name: string, ttlMs: number): Promise<void> {
+  for (;;) {
+    try {
+      await app.withLock(name, { ttlMs }, (lock) => hold(name, lock, ttlMs));
+    } catch (error) {
+      if (error instanceof LockLostError) continue;
+      report("held", { error: String(error) });
+      return;
+    }
+  }
+}
+
 function work(): Promise<void> {
   const handle = (run: Run, plan: Input) => new Attempt(run, plan).handle();
   app.job("strict", { version: 1 }, handle);
   app.job("lenient", handle);
-  return app.work({ concurrency: 6, leaseTtlMs: Number(process.env.LEASE_TTL_MS), drainTimeoutMs: 200, exit: true });
+  const leaseTtlMs = Number(process.env.LEASE_TTL_MS);
+  for (const name of locks) void contend(name, leaseTtlMs);
+  return app.work({ concurrency: 6, leaseTtlMs, drainTimeoutMs: 200, exit: true });
 }
 
 async function submit(plan: Plan): Promise<string> {
