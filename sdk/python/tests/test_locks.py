@@ -12,6 +12,7 @@ import pytest
 from support import Nodes, error, eventually, forever, lock_program, needs_311, proxy
 
 from holdfast_sdk import ClusterError, Holdfast, LockBusyError, LockLostError
+from holdfast_sdk._client import locks
 from holdfast_sdk._leasing import lock_holder, lock_wait
 from holdfast_sdk._runtime import io
 from holdfast_sdk.testing import Cluster
@@ -300,18 +301,20 @@ def test_a_block_that_raises_after_a_loss_fails_with_the_loss(app, name):
     assert isinstance(caught.value.__context__, KeyError)
 
 
-# Covers G7.
-def test_a_swallowed_cancellation_is_repeated(app, name):
+def test_a_block_that_swallows_its_cancellation_is_reported(app, name, monkeypatch, caplog):
+    monkeypatch.setattr(locks, "_CLEANUP_SECONDS", 0)
+
     async def main():
         async with app.lock(name) as lock:
             lock._holder._loss = "of the test"
             lock._interrupt()
             with pytest.raises(asyncio.CancelledError):
                 await forever()
-            await forever()
+            await asyncio.to_thread(eventually, lambda: "its block still runs" in caplog.text)
 
-    with pytest.raises(LockLostError, match="of the test"):
+    with pytest.raises(LockLostError, match="of the test") as caught:
         asyncio.run(main())
+    assert caught.value.__context__ is None
 
 
 def test_a_lock_that_could_block_or_cancel_the_wrong_task_warns(app, name, caplog):

@@ -28,7 +28,7 @@ from .._values.codec import Duration, Message, seconds, time_of
 _MAX_SLOTS = 256
 _OBSERVE_MS = 25_000
 """It is below the idle timeout of common proxies."""
-_CANCEL_AGAIN_SECONDS = 1
+_CLEANUP_SECONDS = 5
 
 
 class LockOptions(TypedDict, total=False):
@@ -76,12 +76,12 @@ class Lock:
     """A distributed lock, from `Holdfast.lock`. It serves for one `async with` or `with` block.
 
     The lock renews itself, and is released when its block has ended. If it is lost, an `async with`
-    block is canceled before another owner can get the lock, and again every second until it ends.
-    After a loss, a block of either sort raises LockLostError, even if it returns or raises another
-    Exception.
+    block is canceled before another owner can get the lock. After a loss, a block of either sort
+    raises LockLostError, even if it returns or raises another Exception.
 
     Nothing interrupts a `with` block, code that blocks the event loop, or a thread that the block
     has started. Such code must call `check` before each effect, or pass on the `fencing_token`.
+    So must a loop around `asyncio.wait_for`, which can swallow a cancellation before Python 3.12.
     """
 
     def __init__(self, registry: Callable[[], Registry], name: str, options: LockOptions) -> None:
@@ -90,7 +90,7 @@ class Lock:
         self._lease: Message = {}
         self._task: asyncio.Task[Any] | None = None
         """It runs the `async with` block."""
-        self._own_cancels = 0
+        self._interrupted = False
         self._earlier_cancels = 0
 
     @property
@@ -170,13 +170,12 @@ class Lock:
 
     async def __aexit__(self, _: object, error: BaseException | None, _traceback: object) -> None:
         task, self._task = self._task, None
-        only_interrupted = self._own_cancels > 0
+        only_interrupted = self._interrupted
         if task:
             task.remove_done_callback(self._warn_of_ended_task)
-            if sys.version_info >= (3, 11):
-                # The cancellation of a timeout or a shutdown must still reach whoever asked for it.
-                for _ in range(self._own_cancels):
-                    only_interrupted = task.uncancel() <= self._earlier_cancels
+        if sys.version_info >= (3, 11) and task and self._interrupted:
+            # The cancellation of a timeout or a shutdown must still reach whoever has asked for it.
+            only_interrupted = task.uncancel() <= self._earlier_cancels
         try:
             if only_interrupted and isinstance(error, asyncio.CancelledError):
                 self.check()
@@ -192,10 +191,19 @@ class Lock:
             self.check()
 
     def _interrupt(self) -> None:
-        """Repeats itself, because code can swallow a cancellation, as wait_for does before 3.12."""
-        if self._task and self._task.cancel():
-            self._own_cancels += 1
-            self._task.get_loop().call_later(_CANCEL_AGAIN_SECONDS, self._interrupt)
+        """Cancels only once, because another cancellation would abort the block's cleanup."""
+        if self._task:
+            self._interrupted = self._task.cancel()
+            self._task.get_loop().call_later(_CLEANUP_SECONDS, self._report_running_block)
+
+    def _report_running_block(self) -> None:
+        if self._task:
+            log.error(
+                "lock %s: its block still runs %g s after the loss, beside any new holder: call "
+                "check() before each effect, since asyncio.wait_for can swallow a cancellation",
+                self.name,
+                _CLEANUP_SECONDS,
+            )
 
     def _warn_of_ended_task(self, _: object) -> None:
         log.warning(
