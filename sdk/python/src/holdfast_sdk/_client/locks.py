@@ -140,7 +140,7 @@ class Lock:
             raise
         return self
 
-    def __exit__(self, _: object, error: BaseException | None, _traceback: object) -> None:
+    def __exit__(self, _type: object, error: BaseException | None, /, *_: object) -> None:
         try:
             self._check_at_exit(error)
         finally:
@@ -168,7 +168,7 @@ class Lock:
                 self._earlier_cancels = self._task.cancelling()
         return self
 
-    async def __aexit__(self, _: object, error: BaseException | None, _traceback: object) -> None:
+    async def __aexit__(self, _type: object, error: BaseException | None, /, *_: object) -> None:
         task, self._task = self._task, None
         only_interrupted = self._interrupted
         if task:
