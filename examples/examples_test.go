@@ -156,6 +156,8 @@ func TestEveryExampleIsTried(t *testing.T) {
 	tried["python"], tried["typescript"] = true, true                                                            // by sdk/check
 	// TestDocs_ShellBlocksRun in internal/app/cli runs this one, in the quickstart.
 	tried["order-worker"] = true
+	// internal/app/cli/chaos_locks_test.go runs this one under faults.
+	tried["shards"] = true
 	for _, s := range stories {
 		tried[s.example] = true
 	}
