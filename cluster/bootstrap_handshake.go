@@ -47,6 +47,11 @@ type greeting struct {
 	// member's record of the recipient, sent only if the recipient's position is in its history.
 	Position *registry.Position `json:"position,omitempty"`
 	Recorded *recordedLog       `json:"recorded,omitempty"`
+
+	// FirstTerm is the first term in which a member's process can lead, so a leader that has restarted
+	// names a later term than it led. SuspendedMs is the time left without fast elections.
+	FirstTerm   uint64 `json:"first_term,omitempty"`
+	SuspendedMs int64  `json:"suspended_ms,omitempty"`
 }
 
 // standing is the membership status of a node in another node's cluster.
@@ -101,6 +106,7 @@ type handshaker struct {
 	unheard sync.Map
 	// initLeavesOut lists the peers that a `cluster init` in progress excludes.
 	initLeavesOut atomic.Pointer[[]string]
+	suspension    suspension
 }
 
 // Greeting returns the handshake message to send to a peer.
@@ -132,6 +138,7 @@ func (s *handshaker) greet(g *greeting, nodeID, instanceID string, record *ident
 	}
 	s.rollback.addRecords(g, nodeID, instanceID)
 	g.Leader = s.raft.leaderID()
+	g.FirstTerm, g.SuspendedMs = s.raft.firstTerm, s.suspension.left().Milliseconds()
 	if g.Standing = s.replica.standing(nodeID, instanceID, record.Founding); g.Standing != standingBelongs {
 		return
 	}
@@ -196,6 +203,9 @@ func (i *Identity) Greeted(nodeID, instanceID string, verified bool, text []byte
 		}
 		if node.raft.State() == raft.Leader && fsm.Start(h.Status.Start) != node.rollback.recorded(nodeID, instanceID).Start {
 			node.rollback.recordSoon()
+		}
+		if left := time.Duration(h.SuspendedMs) * time.Millisecond; i.trusts(nodeID, instanceID) && node.suspension.begin(left) {
+			node.logger.Info("fast elections are suspended, because a member reports a false alarm", "member", nodeID, "for", left)
 		}
 	}
 }

@@ -47,7 +47,7 @@
 //   - Writes: propose.go, proposer.go, lock_queue.go
 //   - Reads and watches: linearizable_read.go, watch.go
 //   - Adapters for hashicorp/raft: raft_*.go, local_raft.go
-//   - Elections and leadership: election.go, leader_state.go, leader_takeover.go,
+//   - Elections and leadership: election*.go, leader_state.go, leader_takeover.go,
 //     leadership_transfer.go
 //   - Time: leader_clock.go, clock_skew.go
 //   - Bootstrap, membership and upgrades: bootstrap*.go, node_identity.go, membership.go,

@@ -21,6 +21,53 @@ type elections struct {
 	raft *localRaft
 	// catchUp is the entry that the log must reach before this node votes normally, or nil.
 	catchUp atomic.Pointer[logEnd]
+	// heardTerm is the latest term of a request that Raft has been given, and may not have handled yet.
+	heardTerm atomic.Uint64
+	// prompt is the last election that this node was told to start, or nil.
+	prompt atomic.Pointer[promptedElection]
+}
+
+// The causes of an election, as the log and the metrics name them.
+const (
+	causeTimeout           = "timeout"
+	causeHandover          = "handover"
+	causeClosedConnections = "closed_connections"
+)
+
+type promptedElection struct {
+	term  uint64
+	cause string
+}
+
+// prompted records why Raft is about to start an election without waiting for its timeout.
+func (e *elections) prompted(cause string) {
+	e.prompt.Store(&promptedElection{term: e.raft.CurrentTerm() + 1, cause: cause})
+}
+
+// causeOf returns why this node campaigned for a term.
+func (e *elections) causeOf(term uint64) string {
+	if prompt := e.prompt.Load(); prompt != nil && prompt.term == term {
+		return prompt.cause
+	}
+	return causeTimeout
+}
+
+// note records what a peer's request means for elections, before Raft sees it.
+func (e *elections) note(request any) {
+	var term uint64
+	switch asked := request.(type) {
+	case *raft.AppendEntriesRequest:
+		term = asked.Term
+	case *raft.InstallSnapshotRequest:
+		term = asked.Term
+	case *raft.RequestVoteRequest:
+		term = asked.Term
+	case *raft.TimeoutNowRequest:
+		e.prompted(causeHandover)
+	}
+	for heard := e.heardTerm.Load(); heard < term; heard = e.heardTerm.Load() {
+		e.heardTerm.CompareAndSwap(heard, term)
+	}
 }
 
 // watchLeader announces leader changes, and makes Raft campaign promptly once the leader is silent.

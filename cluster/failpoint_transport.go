@@ -35,6 +35,10 @@ func (l *lateTransport) receive() {
 	for {
 		select {
 		case rpc := <-l.Transport.Consumer():
+			if ping, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && ping.Term == 0 {
+				rpc.Respond(&raft.AppendEntriesResponse{}, nil) // only keeps a connection open, and reaches no failpoint
+				continue
+			}
 			go func() {
 				failpoint("message.request")
 				l.answer(rpc, func(rpc raft.RPC) {

@@ -74,8 +74,10 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 	if ctx.Err() != nil {
 		return
 	}
-	n.logger.Info("serving as leader", "term", term, "revision", result.Revision)
+	cause := n.elections.causeOf(term)
+	n.logger.Info("serving as leader", "term", term, "revision", result.Revision, "cause", cause)
 	n.metrics.takeovers.Inc()
+	n.metrics.elections.WithLabelValues(cause).Inc()
 	n.leader.announce()
 	n.background.Go(func() { n.members.raiseFormat(ctx, tried) })
 	n.background.Go(func() { n.members.recordAddresses(ctx) })

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,8 @@ type localRaft struct {
 	*raft.Raft
 	started atomic.Bool
 	opened  time.Time
+	// firstTerm is the first term in which this process can lead.
+	firstTerm uint64
 	// heardWhileBusy is when a heartbeat last arrived while Raft's main loop was busy.
 	heardWhileBusy atomic.Pointer[time.Time]
 	reloading      sync.Mutex
@@ -81,6 +84,19 @@ func (r *localRaft) silence() time.Duration {
 		return 0
 	}
 	return r.sinceContact(r.opened)
+}
+
+// lastEntry returns what Raft compares in a vote: the end of the log, or of a later snapshot.
+func (r *localRaft) lastEntry() logEnd {
+	stats := r.Stats()
+	number := func(name string) uint64 {
+		n, _ := strconv.ParseUint(stats[name], 10, 64) // Raft has just formatted the number
+		return n
+	}
+	if number("last_log_index") >= number("last_snapshot_index") {
+		return logEnd{number("last_log_term"), number("last_log_index")}
+	}
+	return logEnd{number("last_snapshot_term"), number("last_snapshot_index")}
 }
 
 // reload changes Raft's reloadable configuration.

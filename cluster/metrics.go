@@ -25,6 +25,7 @@ type metrics struct {
 	overloaded     prometheus.Counter
 	refusedEntries prometheus.Counter
 	takeovers      prometheus.Counter
+	elections      *prometheus.CounterVec
 	installs       *prometheus.CounterVec
 	alarms         *prometheus.CounterVec
 	lag            *prometheus.GaugeVec
@@ -63,6 +64,7 @@ func newMetrics() *metrics {
 		overloaded:     counter("proposer_overloaded_total", "Writes rejected because the proposal queue was full."),
 		refusedEntries: counter("fsm_refused_entries_total", "Log entries rejected because they were decided in a different term."),
 		takeovers:      counter("takeovers_total", "Terms in which this node started serving as leader."),
+		elections:      counterBy("cause", "elections_total", "Elections after which this node started serving as leader, by cause (closed_connections, timeout or handover)."),
 		installs:       counterBy("peer", "snapshot_installs_total", "Snapshot transfers started by this node, by peer."),
 		alarms:         counterBy("watchdog", "watchdog_alarms_total", "Alarms raised, by watchdog."),
 		lag: prometheus.NewGaugeVec(prometheus.GaugeOpts{
@@ -81,13 +83,16 @@ func newMetrics() *metrics {
 	for _, operation := range []string{"write", "restore"} {
 		m.snapshots.WithLabelValues(operation)
 	}
+	for _, cause := range []string{causeClosedConnections, causeTimeout, causeHandover} {
+		m.elections.WithLabelValues(cause)
+	}
 	return m
 }
 
 func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.batchCommands, m.batchBytes, m.commitSeconds, m.applySeconds, m.appendSeconds, m.barrierSeconds,
-		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.installs, m.alarms, m.lag, m.lagSeconds, m.corruptSnapshots,
+		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.elections, m.installs, m.alarms, m.lag, m.lagSeconds, m.corruptSnapshots,
 		m.replay.timeouts, m.replay.divergences, m.usage.charged, m.lockWaitSeconds,
 	}
 }
@@ -151,6 +156,7 @@ var gauges = []gauge{
 	newGauge("raft_commit_index", "Last log index known to be committed.", func(r *reading) float64 { return float64(r.node.raft.CommitIndex()) }),
 	newGauge("raft_last_log_index", "Last log index in the log store.", func(r *reading) float64 { return float64(r.node.raft.LastIndex()) }),
 	newGauge("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func(r *reading) float64 { return float64(r.node.raft.lastContactMs()) / 1000 }),
+	newGauge("fast_elections_suspended_seconds", "Time left without fast elections after a false alarm; 0 if there was none.", func(r *reading) float64 { return r.node.handshakes.suspension.left().Seconds() }),
 	newGauge("raft_voters", "Voters in the latest configuration.", func(r *reading) float64 { return float64(len(votersOf(r.node.raft.servers(), ""))) }),
 	newGauge("fsm_applied_index", "Last log index that the state machine has seen.", func(r *reading) float64 { return float64(r.node.replica.applied.Load()) }),
 	newGauge("log_bytes_since_snapshot", "Bytes of applied log entries that no snapshot covers.", func(r *reading) float64 { return float64(r.node.replica.growth.bytes()) }),

@@ -90,11 +90,13 @@ func (f *forwarder) patience(ctx context.Context, request any) time.Duration {
 	}
 	wait := leaderWait - f.conns.LeaderSilence()
 	if deadline, ok := ctx.Deadline(); ok {
-		left := time.Until(deadline) - answerTime
-		if waits, ok := request.(interface{ GetWaitMs() uint64 }); ok {
-			left -= time.Duration(min(waits.GetWaitMs(), registry.MaxClaimWaitMs)) * time.Millisecond
+		left := time.Until(deadline)
+		// Even a short deadline outlasts a fast election, which its caller would spend in a backoff.
+		reserved := min(answerTime, left/2)
+		if poll, ok := request.(interface{ GetWaitMs() uint64 }); ok && poll.GetWaitMs() > 0 {
+			reserved = answerTime + time.Duration(min(poll.GetWaitMs(), registry.MaxClaimWaitMs))*time.Millisecond
 		}
-		wait = min(wait, left)
+		wait = min(wait, left-reserved)
 	}
 	return wait
 }

@@ -120,7 +120,7 @@ func TestCallsAreHandedOnOnce(t *testing.T) {
 
 // briefly is for calls that wait for a leader, though not until their caller gives up.
 func briefly(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), answerTime+200*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -236,7 +236,8 @@ func TestHowLongCallsWaitForALeader(t *testing.T) {
 			{"a while after the last leader", read, time.Second, 0, leaderWait - time.Second},
 			{"long after it", read, time.Minute, 0, 0},
 			{"with little time", read, 0, 2 * time.Second, 2*time.Second - answerTime},
-			{"with hardly any", read, 0, answerTime / 2, 0},
+			{"with hardly any", read, 0, 200 * time.Millisecond, 100 * time.Millisecond},
+			{"a call that waits for work, with hardly any", claim, 0, 20*time.Second + answerTime/2, 0},
 			{"a list", list, 0, 0, 0},
 			{"a call that waits for work", claim, 0, 22 * time.Second, 2*time.Second - answerTime},
 		} {
@@ -247,7 +248,7 @@ func TestHowLongCallsWaitForALeader(t *testing.T) {
 				defer cancel()
 			}
 			got := max(0, (&forwarder{conns: silent(test.silence)}).patience(ctx, test.request))
-			if got > test.want || got < test.want-answerTime/2 {
+			if got != test.want {
 				t.Errorf("%s waits for %v, want %v", test.name, got, test.want)
 			}
 		}

@@ -133,6 +133,23 @@ type Peers struct {
 // NewPeers returns a client that uses conns.
 func NewPeers(conns *NodeConns) *Peers { return &Peers{conns: conns} }
 
+// RaftConnected reports whether a node has sent a request on a Raft connection that is still open.
+func (p *Peers) RaftConnected(id string) bool {
+	l := p.conns.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for stream := range l.admitted {
+		if stream.peer.NodeID == id && stream.heard.Load() != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// RaftClosed returns a channel that is signaled after a Raft connection from another node has closed. It is
+// for one receiver, and several closes may cause one signal.
+func (p *Peers) RaftClosed() <-chan struct{} { return p.conns.listener.raftClosed }
+
 // CurrentTerm returns a node's Raft term, which reflects every vote that it has already granted.
 func (p *Peers) CurrentTerm(ctx context.Context, id string) (uint64, error) {
 	answer, err := ask(ctx, p, id, pb.NodeClient.CurrentTerm, &pb.CurrentTermRequest{})

@@ -247,3 +247,31 @@ func TestNodesOfDifferentClustersMeet(t *testing.T) {
 		mustFailWith(t, err, "the limit is 65536")
 	})
 }
+
+func TestPeers_ReportRaftConnections(t *testing.T) {
+	n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
+	n1.identity.find("n2", n2.address())
+	sender, receiver := raftTransport(t, n1), raftTransport(t, n2)
+	defer serveRaft(receiver, func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{}, nil) })()
+	peers := NewPeers(NewNodeConns(n2.Listener))
+	// A connection for gRPC calls does not count.
+	mustConnect(t, n1, n2, PurposeNode)
+	if peers.RaftConnected("n1") {
+		t.Error("n1 is connected before its first request")
+	}
+	if err := sender.AppendEntries("n2", "n2", &raft.AppendEntriesRequest{}, new(raft.AppendEntriesResponse)); err != nil {
+		t.Fatal(err)
+	}
+	if !peers.RaftConnected("n1") || peers.RaftConnected("n3") {
+		t.Error("n1 is not the only connected node")
+	}
+	sender.Close()
+	select {
+	case <-peers.RaftClosed():
+	case <-time.After(patience):
+		t.Fatal("the closed connection was not reported")
+	}
+	if peers.RaftConnected("n1") {
+		t.Error("n1 is still connected")
+	}
+}

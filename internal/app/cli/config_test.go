@@ -78,6 +78,7 @@ func TestConfig_Precedence(t *testing.T) {
 		{Name: "heartbeat-timeout", Value: "3s", Source: "flag"},
 		{Name: "election-timeout", Value: "7s", Source: "file", From: path + ":9"},
 		{Name: "leader-lease-timeout", Value: "500ms", Source: "default"},
+		{Name: "fast-elections", Value: false, Source: "default"},
 		{Name: "snapshot-entries", Value: 11.0, Source: "file", From: path + ":10"},
 		{Name: "snapshot-bytes", Value: "64MiB", Source: "file", From: path + ":11"},
 		{Name: "insecure", Value: false, Source: "default"},
@@ -278,12 +279,30 @@ func TestConfig_Defaults(t *testing.T) {
 	d := newDesk(t)
 	maps.Copy(d.env, serveEnv())
 	got, want := served(t, d), cluster.Defaults()
-	want.Timing.Commit = 0 // there is no flag for it
+	want.Timing.Commit = 0         // there is no flag for it
+	got.Timing.FastElections = nil // see TestConfig_FastElections
 	// These stay unset, so that the node scales them with its state.
 	want.SnapshotEntries, want.TrailingLogs, want.Limits.LogBytes, want.Limits.TrailingBytes = 0, 0, 0, 0
 	if got.Timing != want.Timing || got.SnapshotEntries != want.SnapshotEntries || got.SnapshotInterval != want.SnapshotInterval ||
 		got.TrailingLogs != want.TrailingLogs || got.Limits.Append != want.Limits.Append || got.Limits.LogBytes != want.Limits.LogBytes || got.Limits.TrailingBytes != want.Limits.TrailingBytes {
 		t.Errorf("serve starts with %+v, the defaults are %+v", got, want)
+	}
+}
+
+func TestConfig_FastElections(t *testing.T) {
+	for _, test := range []struct {
+		timeout, given string
+		want           bool
+	}{
+		{"1s", "", true}, {"500ms", "", true}, {"2s", "", false}, {"2s", "true", true}, {"1s", "false", false},
+	} {
+		d := newDesk(t)
+		maps.Copy(d.env, serveEnv())
+		d.env["HOLDFAST_HEARTBEAT_TIMEOUT"], d.env["HOLDFAST_ELECTION_TIMEOUT"] = test.timeout, test.timeout
+		d.env["HOLDFAST_FAST_ELECTIONS"] = test.given
+		if got := *served(t, d).Timing.FastElections; got != test.want {
+			t.Errorf("%+v: got %v", test, got)
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ type Settings struct {
 
 	configFile, peers, advertise, streamOrigins string
 	oidcFile                                    string
-	join, insecure, pprof                       bool
+	join, insecure, pprof, fastElections        bool
 	maxConnections, maxCalls                    uint32
 	snapshotBytes, trailingBytes                byteSize
 	stateQuota, requestBytes, uploadQuota       byteSize
@@ -38,7 +38,7 @@ func Names() []string { return slices.Clone(names) }
 
 var names = []string{
 	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "oidc-config", "insecure", "pprof", "log-level", "log-format", "audit-all",
-	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
+	"heartbeat-timeout", "election-timeout", "leader-lease-timeout", "fast-elections",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "log-max-age", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
 	"value-store", "value-grace", "upload-quota", "step-value-threshold", "stream-retention", "stream-origins",
@@ -66,6 +66,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.config.Timing.Heartbeat, "heartbeat-timeout", defaults.Timing.Heartbeat, "how long a follower waits to hear from the leader before it starts an election")
 	flags.DurationVar(&s.config.Timing.Election, "election-timeout", defaults.Timing.Election, "how long a candidate waits for votes before it starts a new election")
 	flags.DurationVar(&s.config.Timing.LeaderLease, "leader-lease-timeout", defaults.Timing.LeaderLease, "how long a leader may go without contact with a quorum before it steps down")
+	flags.BoolVar(&s.fastElections, "fast-elections", true, "replace a leader as soon as a majority has lost its connections to it, as after a crash; unless set, off if --heartbeat-timeout is above 1s")
 	flags.Uint64Var(&s.config.SnapshotEntries, "snapshot-entries", defaults.SnapshotEntries, "take a snapshot after this many log `entries`; unless set, this grows with the state")
 	flags.Var(&s.snapshotBytes, "snapshot-bytes", "take a snapshot after this many `bytes` of log, for example 256MiB; unless set, this grows with the state")
 	flags.DurationVar(&s.config.SnapshotInterval, "snapshot-interval", defaults.SnapshotInterval, "how often to check whether --snapshot-entries has been reached")

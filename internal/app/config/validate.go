@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
@@ -74,6 +75,11 @@ func (s *Settings) Resolve() (node.Config, error) {
 	config.Limits.LogBytes = uint64(s.snapshotBytes)
 	config.Limits.TrailingBytes = uint64(s.trailingBytes)
 	s.unsetDefaults(&config)
+	if !s.flags.Changed("fast-elections") {
+		// The flag gets the effective value, which "config show" prints.
+		s.fastElections = config.Timing.Heartbeat <= cluster.Defaults().Timing.Heartbeat
+	}
+	config.Timing.FastElections = new(s.fastElections)
 	config.Limits.StateBytes = uint64(s.stateQuota)
 	config.UploadQuota = uint64(s.uploadQuota)
 	if s.stepValueThreshold < registry.MaxJSONBytes {
