@@ -183,7 +183,8 @@ func (s *simulation) crashLeaderOfLaggard(leader *member) {
 		return nil
 	})()
 	term := leader.CurrentTerm()
-	s.crash(leader)
+	// Closed connections would cause a fast election instead.
+	s.loseHost(leader)
 	// A candidate advances its term once it has won the pre-vote.
 	campaigns := func() bool { return successor.CurrentTerm() > term }
 	if s.await(recoveryLimit, asked.Load) && !s.await(100*time.Millisecond, campaigns) {

@@ -55,6 +55,8 @@ func (w *swarm) faults() []fault {
 		{name: "blocked-messages", begin: (*simulation).blockMessages},
 		{name: "slow-network", begin: (*simulation).slowNetwork},
 		{name: "crash", begin: (*simulation).crashNode},
+		{name: "proxy-restart", begin: (*simulation).restartProxy},
+		{name: "refused-link", begin: (*simulation).refuseOneLink},
 		{name: "host-loss", begin: (*simulation).loseHost},
 		{name: "broken-disk", begin: (*simulation).breakDisk},
 		{name: "torn-append", begin: (*simulation).tearAppend},

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,7 +20,9 @@ import (
 type invariants struct {
 	mu sync.Mutex
 	// leaders has the node that replicated in each term.
-	leaders  map[uint64]string
+	leaders map[uint64]*process
+	// crashed has the terms whose leader had exited when a fast election began.
+	crashed  map[uint64]bool
 	installs map[installation]int
 	// applied has the first entry that any node applied at each index.
 	applied map[uint64]appliedEntry
@@ -58,7 +61,7 @@ type appliedEntry struct {
 
 func newInvariants() invariants {
 	return invariants{
-		leaders: make(map[uint64]string), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry),
+		leaders: make(map[uint64]*process), crashed: make(map[uint64]bool), installs: make(map[installation]int), applied: make(map[uint64]appliedEntry),
 		holders: make(map[entryID][]string), votes: make(map[ballot]string), terms: make(map[string]uint64),
 		ends: make(map[string]logEnd), asked: make(map[voteRequest]logEnd),
 	}
@@ -210,10 +213,9 @@ func (p *process) leads(term uint64) {
 	s := p.simulation
 	s.invariants.mu.Lock()
 	defer s.invariants.mu.Unlock()
-	switch first := s.invariants.leaders[term]; first {
-	case p.id:
-	case "":
-		s.invariants.leaders[term] = p.id
+	switch first := s.invariants.leaders[term]; {
+	case first == nil:
+		s.invariants.leaders[term] = p
 		s.invariants.terms[p.id] = max(s.invariants.terms[p.id], term)
 		p.tookOver.Store(new(time.Now()))
 		s.count("new-leader")
@@ -222,8 +224,8 @@ func (p *process) leads(term uint64) {
 		if started, _ := s.processes.Load(p.id); started == p {
 			go s.checkReads(p, term)
 		}
-	default:
-		s.violated("term %d has two leaders: %s and %s", term, first, p.id)
+	case first.id != p.id:
+		s.violated("term %d has two leaders: %s and %s", term, first.id, p.id)
 	}
 }
 
@@ -322,6 +324,12 @@ func (l nodeLog) Handle(_ context.Context, record slog.Record) error {
 			l.simulation.violated("%s raises an alarm: %s %v", l.id, record.Message, attrs)
 		case a.Key == "index" && record.Message == "wrote a snapshot":
 			l.wroteSnapshot(a.Value.Uint64())
+		case a.Key == "cause" && a.Value.String() == "closed_connections":
+			l.simulation.count("fast-election")
+		case a.Key == "term" && strings.HasPrefix(record.Message, "a majority has lost its connections"):
+			l.deposes(a.Value.Uint64())
+		case a.Key == "term" && strings.HasPrefix(record.Message, "fast elections are suspended"):
+			l.reportsFalseAlarm(a.Value.Uint64())
 		}
 	}
 	return nil

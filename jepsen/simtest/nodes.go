@@ -168,7 +168,10 @@ func (m *member) config(settings Settings) node.Config {
 	p := m.process
 	return node.Config{
 		ID: m.id, DataDir: m.dir, Socket: p.endpoint, Peers: m.founders, Advertise: addrOf(m.host), CountFromOne: true,
-		Timing:          cluster.Timing{Heartbeat: settings.Heartbeat, Election: settings.Heartbeat, LeaderLease: settings.leaderLease(), Commit: settings.Commit},
+		Timing: cluster.Timing{
+			Heartbeat: settings.Heartbeat, Election: settings.Heartbeat, LeaderLease: settings.leaderLease(), Commit: settings.Commit,
+			FastElections: &settings.FastElections,
+		},
 		SnapshotEntries: settings.SnapshotEntries, SnapshotInterval: settings.SnapshotInterval, TrailingLogs: uint64(settings.TrailingLogs),
 		// Faults cause more snapshot transfers than the watchdog tolerates. See process.installed.
 		// The default of LogBytes would depend on the free space of the real disk.

@@ -57,6 +57,10 @@ func (t raftTransport) call(m message, to raft.ServerID, send func() error) erro
 
 // AppendEntries implements [raft.Transport].
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// A follower only keeps its connections to the others open.
+	if args.Term == 0 {
+		return t.NetworkTransport.AppendEntries(id, target, args, resp)
+	}
 	m := message{kind: appendEntries, entries: len(args.Entries)}
 	if args.PrevLogEntry == 0 && m.entries == 0 && args.LeaderCommitIndex == 0 {
 		m.kind = heartbeat

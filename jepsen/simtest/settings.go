@@ -17,6 +17,7 @@ type Settings struct {
 
 	// Commit is longer than Raft's default, whose idle messages would take most of the CPU time.
 	Heartbeat, Commit time.Duration
+	FastElections     bool
 	SnapshotEntries   uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      int
@@ -45,7 +46,7 @@ type Settings struct {
 func (o Options) Settings() Settings {
 	general, scripts := FaultNames()
 	s := Settings{
-		Voters: 3, Heartbeat: time.Second, Commit: time.Second, SnapshotEntries: 512, SnapshotInterval: 5 * time.Second, TrailingLogs: 64, StateQuota: 1 << 30,
+		Voters: 3, Heartbeat: time.Second, Commit: time.Second, FastElections: true, SnapshotEntries: 512, SnapshotInterval: 5 * time.Second, TrailingLogs: 64, StateQuota: 1 << 30,
 		WhenFullAfter: 2 * time.Minute, LogMaxAge: 10 * time.Minute,
 		LeaseTTL: 10 * time.Second, WorkerSlots: 10, StepSlots: 3, Prefetch: true,
 		YieldOneIn: 30, FaultInterval: 30 * time.Second, Faults: general,
@@ -82,6 +83,7 @@ func (s *Settings) draw(random *rand.Rand) {
 	s.Prefetch = choose(random, false, true)
 	s.YieldOneIn = choose[uint64](random, 0, 5, 30, 200)
 	s.FaultInterval = choose(random, 15*time.Second, 30*time.Second)
+	s.FastElections = choose(random, false, true, true)
 
 	// One fault can hide the effects of another: a crash, for example, frees a node that is stuck.
 	random.Shuffle(len(s.Faults), func(i, j int) { s.Faults[i], s.Faults[j] = s.Faults[j], s.Faults[i] })
@@ -109,6 +111,8 @@ func (s *Settings) drawForConsensus(random *rand.Rand) {
 	s.LockClients = choose(random, 0, len(workerHosts))
 	s.LeaseTTL = choose(random, 3*time.Second, 10*time.Second)
 	s.YieldOneIn = choose[uint64](random, 0, 5, 30, 200)
+	// A fast election has one candidate, and some bugs need two.
+	s.FastElections = choose(random, false, true, true)
 	// Four in five faults are swarms.
 	s.Faults = append(s.Faults, slices.Repeat([]string{"swarm"}, 4*len(s.Faults))...)
 }

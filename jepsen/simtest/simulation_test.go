@@ -117,7 +117,7 @@ func mustSucceed(t *testing.T, err error) {
 // checkCoverage fails if a full run has not exercised what it is meant to.
 func checkCoverage(t *testing.T, counts map[string]int) {
 	least := map[string]int{
-		"job": 900, "fault": 100, "recorded-call": 1000, "new-leader": 10, "snapshot": 10, "snapshot-sent": 1,
+		"job": 900, "fault": 100, "recorded-call": 1000, "new-leader": 10, "fast-election": 1, "snapshot": 10, "snapshot-sent": 1,
 		"job-expired": 100, "job-deleted-early": 50, "log-expired": 1, "step-rerun": 1,
 		"workflow-completed": 10, "received-signal": 1, "received-child": 1, "received-sql": 1, "approval-race": 1, "budget-exhausted": 1,
 	}

@@ -17,6 +17,8 @@ var situations = [][2]string{
 	{"unknown-outcome", "recorded writes whose outcome stayed unknown"},
 	{"fenced-write", "writes that were rejected because their lease had a new owner"},
 	{"new-leader", "terms that had a leader"},
+	{"fast-election", "leaders that were elected because their predecessor's connections had closed"},
+	{"false-alarm", "fast elections that had deposed a living leader, and were suspended"},
 	{"deposed-read", "reads from a node that still served after its successor's first write"},
 	{"snapshot", "snapshots that were written"},
 	{"snapshot-sent", "snapshots that a follower received"},

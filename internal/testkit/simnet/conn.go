@@ -21,6 +21,8 @@ type conn struct {
 	link Link
 	port uint16
 	peer *conn
+	// dialed is zero at the end that was accepted.
+	dialed time.Time
 
 	incoming []segment
 	deadline time.Time

@@ -26,8 +26,10 @@ type Network struct {
 	listeners map[netip.Addr]*Endpoint
 	conns     map[*conn]struct{}
 	// cuts counts the faults that cut each link, and delays holds the added latency of each host.
-	cuts   map[Link]int
-	delays map[netip.Addr]time.Duration
+	cuts map[Link]int
+	// refusals counts the faults that refuse the dials over each link.
+	refusals map[Link]int
+	delays   map[netip.Addr]time.Duration
 	// restored is closed and replaced whenever a cut is removed.
 	restored chan struct{}
 	lastPort uint16
@@ -50,7 +52,7 @@ func New() *Network {
 	return &Network{
 		Distance:  func(Link) time.Duration { return 0 },
 		listeners: make(map[netip.Addr]*Endpoint), conns: make(map[*conn]struct{}),
-		cuts: make(map[Link]int), delays: make(map[netip.Addr]time.Duration), restored: make(chan struct{}),
+		cuts: make(map[Link]int), refusals: make(map[Link]int), delays: make(map[netip.Addr]time.Duration), restored: make(chan struct{}),
 	}
 }
 
@@ -98,6 +100,32 @@ func (n *Network) Reset(links ...Link) {
 			}
 		}
 	}
+}
+
+// Refuse breaks the connections over links, and refuses dials over them until restore is called.
+func (n *Network) Refuse(links ...Link) (restore func()) {
+	count := func(change int) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		for _, l := range links {
+			n.refusals[l] += change
+		}
+	}
+	count(1)
+	n.Reset(links...)
+	return func() { count(-1) }
+}
+
+// ConnectedFor returns the age of the oldest connection that was dialed over a link and is open at both ends.
+func (n *Network) ConnectedFor(link Link) (age time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for c := range n.conns {
+		if c.link == link && !c.dialed.IsZero() && c.peer.err == nil {
+			age = max(age, time.Since(c.dialed))
+		}
+	}
+	return age
 }
 
 // latency draws the delay of one write. n.mu must be held.
@@ -197,12 +225,13 @@ func (e *Endpoint) connect(to netip.Addr) (_ net.Conn, restored <-chan struct{},
 		return nil, n.restored, nil
 	}
 	listener := n.listeners[to]
-	if isClosed(e.killed) || listener == nil || isClosed(listener.killed) || isClosed(listener.unlistened) || len(listener.backlog) == cap(listener.backlog) {
+	if isClosed(e.killed) || n.refusals[out] > 0 || listener == nil || isClosed(listener.killed) || isClosed(listener.unlistened) || len(listener.backlog) == cap(listener.backlog) {
 		return nil, nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
 	n.lastPort++
 	dialed, accepted := newConn(e, out, n.lastPort), newConn(listener, out.Reversed(), Port)
 	dialed.peer, accepted.peer = accepted, dialed
+	dialed.dialed = time.Now()
 	n.conns[dialed], n.conns[accepted] = struct{}{}, struct{}{}
 	listener.backlog <- accepted
 	return dialed, nil, nil

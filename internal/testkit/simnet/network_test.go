@@ -125,3 +125,25 @@ func TestNetwork_KilledProcessIsSilent(t *testing.T) {
 		}
 	})
 }
+
+func TestNetwork_RefusedLinkBreaksAndRejects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := connect(t)
+		time.Sleep(time.Second)
+		if up, down := p.ConnectedFor(p.up), p.ConnectedFor(p.up.Reversed()); up != time.Second || down != 0 {
+			t.Errorf("the link has been connected for %v, and its reverse for %v", up, down)
+		}
+		restore := p.Refuse(p.up)
+		expect(t, p.accepted, "", syscall.ECONNRESET)
+		if _, err := p.client.DialContext(t.Context(), "tcp", p.server.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("dial over a refused link: %v", err)
+		}
+		if age := p.ConnectedFor(p.up); age != 0 {
+			t.Errorf("a refused link has been connected for %v", age)
+		}
+		restore()
+		if _, err := p.client.DialContext(t.Context(), "tcp", p.server.Addr().String()); err != nil {
+			t.Errorf("dial over a restored link: %v", err)
+		}
+	})
+}

@@ -63,6 +63,14 @@ var workaroundMutants = []mutant{
 		}},
 	},
 	{
+		name: "lone-follower", fault: "refused-link", symptom: "although a majority hears",
+		edits: []variant.Edit{{
+			File: "cluster/election_poll.go",
+			Old:  "for pending := len(voters);",
+			New:  `if removed("lone-follower") { missing = 0 }; for pending := len(voters);`,
+		}},
+	},
+	{
 		name: "snapshot-rewrite", fault: "idle-snapshot", symptom: "rewrites its snapshot",
 		edits: []variant.Edit{{
 			File: "cluster/config.go",
