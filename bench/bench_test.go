@@ -17,7 +17,7 @@ func TestAShortComparison(t *testing.T) {
 	}
 	o := options{
 		disks: []string{disk}, nodes: 3, payload: 256, callers: []int{1, 4}, rounds: 1, time: 200 * time.Millisecond,
-		rows: 100, failures: 1, page: page,
+		rows: 100, page: page,
 	}
 	if err := compare(t.Context(), &o); err != nil {
 		t.Fatal(err)

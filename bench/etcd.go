@@ -25,7 +25,6 @@ type etcd struct {
 	registry.Registry // the methods that no workload calls are nil
 	client            *clientv3.Client
 	members           []*member
-	killed            *member
 }
 
 // member is one node of etcd.
@@ -34,15 +33,30 @@ type member struct {
 	client, metrics string
 }
 
+func buildEtcd(ctx context.Context, work string) (binary string, err error) {
+	binary = filepath.Join(work, "etcd")
+	return binary, build(ctx, binary, "go.etcd.io/etcd/server/v3")
+}
+
 func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, error) {
-	binary := filepath.Join(work, "etcd")
-	if err := build(ctx, binary, "go.etcd.io/etcd/server/v3"); err != nil {
+	binary, err := buildEtcd(ctx, work)
+	if err != nil {
 		return nil, err
 	}
 	return startEtcdBinary(ctx, binary, work, d, nodes)
 }
 
 func startEtcdBinary(ctx context.Context, binary, work string, d disks, nodes int) (system, error) {
+	e, err := startEtcdCluster(ctx, binary, work, d, nodes, func(_, bind string) (string, error) { return bind, nil })
+	if e == nil {
+		return nil, err
+	}
+	return e, err
+}
+
+// startEtcdCluster also returns the cluster after an error, if the cluster has to be closed. front returns the
+// address at which a member's peers reach it.
+func startEtcdCluster(ctx context.Context, binary, work string, d disks, nodes int, front func(name, bind string) (string, error)) (*etcd, error) {
 	const portsEach = 3
 	distances := make([]int, nodes*portsEach)
 	for i := range distances {
@@ -55,9 +69,14 @@ func startEtcdBinary(ctx context.Context, binary, work string, d disks, nodes in
 	url := func(node, port int) string {
 		return "http://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(first+node*portsEach+port))
 	}
-	var peers, endpoints []string
+	var peers, advertised, endpoints []string
 	for i := range nodes {
-		peers = append(peers, fmt.Sprintf("e%d=%s", i, url(i, 1)))
+		addr, err := front(fmt.Sprint("e", i), strings.TrimPrefix(url(i, 1), "http://"))
+		if err != nil {
+			return nil, err
+		}
+		advertised = append(advertised, "http://"+addr)
+		peers = append(peers, fmt.Sprintf("e%d=%s", i, advertised[i]))
 		endpoints = append(endpoints, url(i, 0))
 	}
 	e := &etcd{}
@@ -71,7 +90,7 @@ func startEtcdBinary(ctx context.Context, binary, work string, d disks, nodes in
 		m.command = []string{
 			binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", dir, "--log-level", "error",
 			"--listen-client-urls", url(i, 0), "--advertise-client-urls", url(i, 0),
-			"--listen-peer-urls", url(i, 1), "--initial-advertise-peer-urls", url(i, 1),
+			"--listen-peer-urls", url(i, 1), "--initial-advertise-peer-urls", advertised[i],
 			"--listen-metrics-urls", url(i, 2), "--initial-cluster", strings.Join(peers, ","),
 			// A long run would exceed the default of 2 GiB.
 			"--quota-backend-bytes", strconv.Itoa(16 << 30),
@@ -135,32 +154,6 @@ func (e *etcd) leader(ctx context.Context) (*member, error) {
 		}
 	}
 	return nil, errors.New("etcd has no leader")
-}
-
-func (e *etcd) KillLeader(ctx context.Context) error {
-	leader, err := e.leader(ctx)
-	if err != nil {
-		return err
-	}
-	e.killed = leader
-	leader.kill()
-	return nil
-}
-
-func (e *etcd) Revive(ctx context.Context) error {
-	if err := e.killed.start(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		try, end := context.WithTimeout(ctx, time.Second)
-		_, err := e.client.Status(try, e.killed.client)
-		end()
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
-	}
 }
 
 func (e *etcd) Close() error {

@@ -14,7 +14,6 @@ import (
 type holdfast struct {
 	*client.Client
 	cluster *localcluster.Cluster
-	killed  *localcluster.Node
 }
 
 // buildHoldfast builds in the main module, to get the dependency versions of a release.
@@ -32,19 +31,29 @@ func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system
 }
 
 func startHoldfastBinary(ctx context.Context, binary, work string, d disks, nodes int) (system, error) {
-	binary, err := filepath.Abs(binary) // nodes have another working directory
-	if err != nil {
+	h, err := startHoldfastCluster(ctx, localcluster.Options{Binary: binary, Dir: work, Nodes: nodes}, d)
+	if h == nil {
+		return nil, err
+	}
+	return h, err
+}
+
+// startHoldfastCluster also returns the cluster after an error, if the cluster has to be closed.
+func startHoldfastCluster(ctx context.Context, options localcluster.Options, d disks) (_ *holdfast, err error) {
+	// Nodes have another working directory.
+	if options.Binary, err = filepath.Abs(options.Binary); err != nil {
 		return nil, err
 	}
 	node := 0
-	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: work, Nodes: nodes, Volume: func(id, dir string) error {
+	options.Volume = func(id, dir string) error {
 		target, err := d.dataDir(node, "holdfast-"+id)
 		node++
 		if err != nil {
 			return err
 		}
 		return os.Symlink(target, dir)
-	}})
+	}
+	cluster, err := localcluster.NewCluster(options)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +65,7 @@ func startHoldfastBinary(ctx context.Context, binary, work string, d disks, node
 		return h, err
 	}
 	// As in the other systems, a write whose response was lost is not retried.
-	h.Client, err = client.Dial(cluster.Addrs(), client.WithoutSessions())
+	h.Client, err = client.Dial(cluster.Addrs(), client.WithoutSessions(), cluster.Credentials())
 	return h, err
 }
 
@@ -85,22 +94,6 @@ func (h *holdfast) Memory(ctx context.Context) (sum uint64, err error) {
 		sum += bytes
 	}
 	return sum, nil
-}
-
-func (h *holdfast) KillLeader(ctx context.Context) error {
-	leader, err := h.cluster.Leader(ctx)
-	if err != nil {
-		return err
-	}
-	h.killed = h.cluster.Node(leader)
-	return h.killed.Kill()
-}
-
-func (h *holdfast) Revive(ctx context.Context) error {
-	if err := h.killed.Start(); err != nil {
-		return err
-	}
-	return h.killed.AwaitReady(ctx)
 }
 
 func (h *holdfast) Close() error {

@@ -264,6 +264,11 @@ func restartNode(ctx context.Context, node *localcluster.Node) error {
 	if err := node.Kill(); err != nil {
 		return err
 	}
+	return startNode(ctx, node)
+}
+
+// startNode starts a node, and waits until it is ready, however large its state.
+func startNode(ctx context.Context, node *localcluster.Node) error {
 	if err := node.Start(); err != nil {
 		return err
 	}

@@ -21,16 +21,15 @@ import (
 const maxPayload = 1 << 20
 
 type options struct {
-	disks    []string
-	nodes    int
-	callers  []int
-	payload  int
-	rounds   int
-	time     time.Duration
-	rows     int
-	failures int
-	only     []string
-	page     string
+	disks   []string
+	nodes   int
+	callers []int
+	payload int
+	rounds  int
+	time    time.Duration
+	rows    int
+	only    []string
+	page    string
 }
 
 func main() {
@@ -52,14 +51,13 @@ PostgreSQL where that is installed. Each is loaded in turn, round after round:
   lifecycles   register, claim, two events and a result under the fence, release
   reads        of one process, linearizable
 
-It then measures memory and disk use per process, and kills the leaders
-while one caller writes. It prints medians with the lowest and the highest round,
-and writes a page with charts.
+It then measures memory and disk use per process. It prints medians with the lowest
+and the highest round, and writes a page with charts.
 
 All nodes and the load share this machine. Keep it otherwise idle.`,
 		Example: `  go run .
   go run . --disks /mnt/a,/mnt/b,/mnt/c --rounds 5
-  go run . --rounds 1 --time 1s --callers 1,64 --rows 0 --failures 0`,
+  go run . --rounds 1 --time 1s --callers 1,64 --rows 0`,
 		Args:         cobra.NoArgs,
 		SilenceUsage: true,
 	}
@@ -71,7 +69,6 @@ All nodes and the load share this machine. Keep it otherwise idle.`,
 	flags.IntVar(&o.rounds, "rounds", 3, "`number` of rounds")
 	flags.DurationVar(&o.time, "time", 4*time.Second, "how long each load lasts, after a quarter of that as warm-up")
 	flags.IntVar(&o.rows, "rows", 50_000, "`number` of processes to register when measuring memory and disk use")
-	flags.IntVar(&o.failures, "failures", 3, "`number` of times each leader is killed")
 	flags.StringSliceVar(&o.only, "only", nil, "`systems` to start: holdfast, etcd, postgres (default all)")
 	flags.StringVar(&o.page, "page", "bench.html", "`file` for the charts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -80,7 +77,7 @@ All nodes and the load share this machine. Keep it otherwise idle.`,
 		}
 		return compare(cmd.Context(), &o)
 	}
-	cmd.AddCommand(largeCommand(), chatCommand(), waitingCommand(), jobsCommand(), runsCommand(), sdksCommand(), streamsCommand(), permitsCommand(), providerCommand(), outboxCommand(), growthCommand(), locksCommand())
+	cmd.AddCommand(largeCommand(), chatCommand(), waitingCommand(), jobsCommand(), runsCommand(), sdksCommand(), streamsCommand(), permitsCommand(), providerCommand(), outboxCommand(), growthCommand(), locksCommand(), failoverCommand())
 	return cmd
 }
 
@@ -93,7 +90,7 @@ func (o *options) check() error {
 	if o.nodes < 1 || o.nodes > 9 || o.payload < 1 || o.payload > maxPayload {
 		return fmt.Errorf("--nodes must be between 1 and 9, and --payload-bytes between 1 and %d", maxPayload)
 	}
-	if o.rounds < 1 || o.time < 100*time.Millisecond || o.failures < 0 || o.rows < 0 || len(o.disks) == 0 || len(o.callers) == 0 {
+	if o.rounds < 1 || o.time < 100*time.Millisecond || o.rows < 0 || len(o.disks) == 0 || len(o.callers) == 0 {
 		return errors.New("at least one round of 100ms, one disk and one number of callers are needed")
 	}
 	for _, name := range o.only {

@@ -157,12 +157,6 @@ func (p *postgres) Memory(context.Context) (sum uint64, err error) {
 	return sum, nil
 }
 
-func (p *postgres) KillLeader(ctx context.Context) error {
-	return p.run(ctx, "pg_ctl", "-D", p.dir, "-m", "immediate", "stop")
-}
-
-func (p *postgres) Revive(ctx context.Context) error { return p.start(ctx) }
-
 func (p *postgres) Close() error {
 	if p.pool != nil {
 		p.pool.Close()

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -41,8 +40,6 @@ type measured struct {
 	results [][]loadgen.Result
 	// memory and disk are bytes per stored process, summed over all nodes.
 	memory, disk float64
-	// outages holds the write unavailability after each leader kill.
-	outages []time.Duration
 }
 
 // load is one column of the comparison.
@@ -88,16 +85,6 @@ func measure(ctx context.Context, o *options, systems []*measured) (*report, err
 	for _, m := range systems {
 		if err := m.fill(ctx, o.rows); err != nil {
 			return nil, fmt.Errorf("%s: %w", m.name, err)
-		}
-	}
-	for range o.failures {
-		for _, m := range systems {
-			progress("killing the leader of %s", m.name)
-			outage, err := outage(ctx, m.system)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", m.name, err)
-			}
-			m.outages = append(m.outages, outage)
 		}
 	}
 	return r, nil
@@ -169,44 +156,6 @@ func speed(r loadgen.Result) float64 {
 		return r.LifecyclesPerSec
 	}
 	return r.OpsPerSecond
-}
-
-// patience is the timeout of one write during a failover.
-const patience = 250 * time.Millisecond
-
-// outage kills the leader while one caller writes continuously, and returns the longest time
-// without a response.
-func outage(ctx context.Context, s system) (longest time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	killed := make(chan error, 1)
-	begin := time.Now()
-	last, writes := begin, 0
-	for n := 0; ; n++ {
-		if n == 1 {
-			go func() { killed <- s.KillLeader(ctx) }()
-		}
-		try, end := context.WithTimeout(ctx, patience)
-		_, err := s.RegisterProcess(try, registration(fmt.Sprintf("outage-%d-%d", begin.UnixNano(), n)))
-		end()
-		if ctx.Err() != nil {
-			return 0, fmt.Errorf("no write succeeded after the leader was killed: %w", err)
-		}
-		now := time.Now()
-		if err != nil {
-			if _, alone := s.(*postgres); alone && now.Sub(last) > time.Second {
-				// A single node has no failover: it is unavailable until it is restarted.
-				return 0, cmp.Or(<-killed, s.Revive(ctx))
-			}
-			time.Sleep(time.Millisecond)
-			continue
-		}
-		longest, last = max(longest, now.Sub(last)), now
-		writes++
-		if now.Sub(begin) > 3*time.Second && len(killed) == 1 {
-			return longest, cmp.Or(<-killed, s.Revive(ctx))
-		}
-	}
 }
 
 // registration has a 300-byte input. Each input is unique, so that a node cannot deduplicate them.

@@ -96,28 +96,10 @@ func (r *report) print(w io.Writer) {
 		row("memory per process, KB", func(m *measured) string { return short(m.memory / 1000) })
 		row("disk per process, KB", func(m *measured) string { return short(m.disk / 1000) })
 	}
-	row("failover time, s", func(m *measured) string { return m.outage() })
 }
 
 func p50(r loadgen.Result) float64 { return r.LatencyMs.P50 }
 func p99(r loadgen.Result) float64 { return r.LatencyMs.P99 }
-
-func (m *measured) outage() string {
-	if len(m.outages) == 0 {
-		return "not measured"
-	}
-	if _, alone := m.system.(*postgres); alone {
-		return "until restarted"
-	}
-	return spreadOf(m.seconds()).String()
-}
-
-func (m *measured) seconds() (seconds []float64) {
-	for _, outage := range m.outages {
-		seconds = append(seconds, outage.Seconds())
-	}
-	return seconds
-}
 
 //go:embed page.html
 var pageText string
@@ -277,8 +259,6 @@ func (r *report) writePage(path string) error {
 				func(m *measured) string { return short(m.memory/1000) + " KB" }),
 			r.bars("Disk per process, all nodes", func(m *measured) float64 { return m.disk },
 				func(m *measured) string { return short(m.disk/1000) + " KB" }),
-			r.bars("Write unavailability after a leader crash, in seconds", func(m *measured) float64 { return spreadOf(m.seconds()).Median },
-				func(m *measured) string { return m.outage() }),
 		},
 		"Table": table.String(),
 	}

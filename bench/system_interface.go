@@ -23,9 +23,6 @@ type system interface {
 	Label() string
 	// Memory returns the total memory use of its OS processes, in bytes.
 	Memory(ctx context.Context) (uint64, error)
-	// KillLeader crashes the leader. Revive restarts it and waits until it is ready.
-	KillLeader(ctx context.Context) error
-	Revive(ctx context.Context) error
 	Close() error
 }
 

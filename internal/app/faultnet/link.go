@@ -24,6 +24,8 @@ type Rule struct {
 	Cut bool
 	// Data is delayed by Delay plus a random fraction of Jitter, and is never reordered.
 	Delay, Jitter time.Duration
+	// Connect delays each new connection, as the round trip of TCP's handshake would.
+	Connect time.Duration
 	// LossPercent is the packet loss rate, simulated as a retransmission delay.
 	LossPercent int
 	// BytesPerSecond, if not 0, limits the bandwidth.
@@ -41,6 +43,9 @@ func (r Rule) String() string {
 	text := ""
 	if r.Delay > 0 || r.Jitter > 0 {
 		text += fmt.Sprintf(" delay %v to %v", r.Delay, r.Delay+r.Jitter)
+	}
+	if r.Connect > 0 {
+		text += fmt.Sprintf(" connect %v", r.Connect)
 	}
 	if r.LossPercent > 0 {
 		text += fmt.Sprintf(" loss %d%%", r.LossPercent)

@@ -104,6 +104,10 @@ func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
 		}
 		first = append(first, more...)
 	}
+	rule, _ := p.gate(there).look()
+	if !retry.Sleep(p.ctx, rule.Connect) {
+		return
+	}
 	onward, err := net.DialTimeout("tcp", backend, dialTimeout)
 	if err != nil {
 		return

@@ -280,6 +280,17 @@ func TestDelayedBytesKeepTheirOrder(t *testing.T) {
 	}
 }
 
+func TestNewConnectionsAreDelayed(t *testing.T) {
+	proxy, peers := newPeers(t, 2)
+	const delay = 60 * time.Millisecond
+	proxy.Set(Link{"n1", "n2"}, Rule{Connect: delay})
+	began := time.Now()
+	peers[0].dial(peers[1])
+	if took := time.Since(began); took < delay {
+		t.Errorf("a connection that is delayed by %v took %v", delay, took)
+	}
+}
+
 func TestASlowLinkIsAsSlowAsItSays(t *testing.T) {
 	proxy, peers := newPeers(t, 2)
 	near, far := peers[0].dial(peers[1])
