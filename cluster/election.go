@@ -21,6 +21,8 @@ type elections struct {
 	raft *localRaft
 	// catchUp is the entry that the log must reach before this node votes normally, or nil.
 	catchUp atomic.Pointer[logEnd]
+	// suspicion is set while the leader seems to have crashed.
+	suspicion atomic.Pointer[suspicion]
 	// heardTerm is the latest term of a request that Raft has been given, and may not have handled yet.
 	heardTerm atomic.Uint64
 	// prompt is the last election that this node was told to start, or nil.
@@ -125,7 +127,8 @@ func (e *elections) withoutSilentLeader(request any) any {
 		marked.Addr = append([]byte(preVoteMark), asked.Addr...)
 		return &marked
 	case *raft.RequestVoteRequest:
-		if e.leaderIsSilent() {
+		// A node that suspects its leader may have granted this candidate's pre-vote as a poll.
+		if e.leaderIsSilent() || e.suspicion.Load() != nil {
 			// Raft grants a vote during a leadership transfer, whoever the leader is by then.
 			free := *asked
 			free.LeadershipTransfer = true

@@ -108,14 +108,12 @@ func (c *crashWatch) ask(voter raft.Server, term uint64, end logEnd) (granted bo
 // leader. It returns nil for all other requests, so it denies nothing that Raft would grant.
 func (c *crashWatch) grantPoll(request any) *raft.RequestPreVoteResponse {
 	asked, ok := request.(*raft.RequestPreVoteRequest)
-	if !ok {
+	s := c.elections.suspicion.Load()
+	if !ok || s == nil {
 		return nil
 	}
-	c.mu.Lock()
-	s := c.suspicion
-	c.mu.Unlock()
 	candidate := string(asked.ID)
-	if _, isVoter, _ := c.raft.member(candidate); !isVoter || asked.Term != s.term+1 || !c.holds(s) {
+	if _, isVoter, _ := c.raft.member(candidate); !isVoter || asked.Term != s.term+1 || !c.holds(*s) {
 		return nil
 	}
 	theirs, own := logEnd{asked.LastLogTerm, asked.LastLogIndex}, c.raft.lastEntry()

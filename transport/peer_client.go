@@ -46,7 +46,11 @@ type NodeConns struct {
 // built-in ones. Passing any disables pipelining, so that an interceptor among them sees every
 // call.
 func NewNodeConns(listener *Listener, options ...grpc.DialOption) *NodeConns {
-	return &NodeConns{listener: listener, extra: options, conns: make(map[string]*grpc.ClientConn)}
+	n := &NodeConns{listener: listener, extra: options, conns: make(map[string]*grpc.ClientConn)}
+	listener.mu.Lock()
+	defer listener.mu.Unlock()
+	listener.pools = append(listener.pools, n)
+	return n
 }
 
 // Conn returns the connection to node id without waiting for it to be established. Calls on it fail
@@ -101,8 +105,8 @@ func (n *NodeConns) dial(id string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+id, append(options, n.extra...)...)
 }
 
-// redial drops a failed connection to a node that has just responded. Otherwise gRPC would fail
-// calls to it until its backoff elapsed.
+// redial drops a failed connection to a node that has just completed a handshake. Otherwise gRPC would
+// fail calls to it until its backoff elapsed.
 func (n *NodeConns) redial(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

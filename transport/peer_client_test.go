@@ -107,6 +107,23 @@ func TestNodeConns(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+	t.Run("AGreetingReplacesAFailedConnection", func(t *testing.T) {
+		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
+		serveNode(t, n2, nil)
+		gone := sockettest.Listen(t)
+		gone.Close()
+		conns := newTestConns(t, n1)
+		failed := mustConn(t, conns, "n2", gone.Addr().String())
+		if err := checkHealth(t, failed); status.Code(err) != codes.Unavailable {
+			t.Fatalf("%v is not Unavailable", err)
+		}
+		if err := n2.Meet(t.Context(), "n1", n1.address()); err != nil {
+			t.Fatal(err)
+		}
+		if err := checkHealth(t, mustConn(t, conns, "n2", n2.address())); err != nil {
+			t.Error(err)
+		}
+	})
 	t.Run("CloseEndsEverything", func(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 		conns := newTestConns(t, n1)

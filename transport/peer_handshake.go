@@ -41,10 +41,21 @@ func (l *Listener) acceptPeerHandshake(conn *tls.Conn, peer Hello) {
 	greeting, err := readGreeting(conn)
 	if err == nil {
 		l.identity.Greeted(peer, l.certificates != nil, greeting)
+		l.redial(peer.NodeID)
 		err = writeGreeting(conn, l.identity.Greeting(peer))
 	}
 	if err != nil {
 		l.logger.Debug("peer handshake interrupted", "node", peer.NodeID, "remote", conn.RemoteAddr(), "error", err)
+	}
+}
+
+// redial lets calls reach a node that has restarted, and may become the leader at any moment.
+func (l *Listener) redial(id string) {
+	l.mu.Lock()
+	pools := l.pools
+	l.mu.Unlock()
+	for _, pool := range pools {
+		pool.redial(id)
 	}
 }
 
