@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -94,7 +95,10 @@ func (c *Client) monitor(ctx context.Context, to *target, limit time.Duration, a
 	})
 	return func() {
 		forget()
-		timer.Stop()
+		// A client whose deadlines are all shorter than callSilence would otherwise never probe the node.
+		if timer.Stop() && errors.Is(ctx.Err(), context.DeadlineExceeded) && c.targets.silence(to) >= callSilence {
+			go c.check(to)
+		}
 	}
 }
 

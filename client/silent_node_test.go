@@ -40,6 +40,18 @@ func TestSilentNode_IsLeft(t *testing.T) {
 			mustEndWithin(t, 100*time.Millisecond, func() error { return writeCall(t.Context(), c) })
 		})
 	}
+	inSimulatedTime(t, "WritesWithShortDeadlines", func(t *testing.T, cluster *fakeCluster) {
+		c := cluster.dial(cluster.addrs())
+		cluster.depose(cluster.members[2])
+		mustEndWithin(t, 1500*time.Millisecond, func() (err error) {
+			for range 10 {
+				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+				err = writeCall(ctx, c)
+				cancel()
+			}
+			return err
+		})
+	})
 	inSimulatedTime(t, "LongPoll", func(t *testing.T, cluster *fakeCluster) {
 		c := cluster.dial(cluster.addrs())
 		time.AfterFunc(3100*time.Millisecond, func() { cluster.depose(cluster.members[1]) })
