@@ -58,6 +58,7 @@ func TestConfig_Precedence(t *testing.T) {
 	flags := []string{"--heartbeat-timeout", "3s", "--append-limit", "8s"}
 	got := served(t, d, flags...)
 	want := cluster.Timing{Heartbeat: 3 * time.Second, Election: 7 * time.Second, LeaderLease: 500 * time.Millisecond}
+	got.Timing.FastElections = nil // see TestConfig_FastElections
 	if got.Timing != want || got.HTTPAddr != "127.0.0.1:2" || got.SnapshotEntries != 11 || got.Limits != (cluster.Limits{Append: 8 * time.Second, LogBytes: 64 << 20}) {
 		t.Errorf("the node has %+v", got)
 	}
@@ -161,8 +162,11 @@ func TestConfig_EverySettingIsDocumented(t *testing.T) {
 		if flag.Value.Type() == cmdline.KindBytes {
 			byDefault = flag.Value.String()
 		}
-		// The text may group digits, and says "off" for booleans.
+		// The text may group digits, and says "on" or "off" for booleans.
 		shown := strings.NewReplacer("`", "", ",", "", "off", "false").Replace(row[3])
+		if shown == "on" {
+			shown = "true"
+		}
 		if shown != "required" && shown != byDefault && !(shown == "none" && byDefault == "") {
 			t.Errorf("it gives --%s the default %s, it is %q", row[1], row[3], byDefault)
 		}
