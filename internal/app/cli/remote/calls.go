@@ -90,7 +90,7 @@ func (c *Connector) countAnswers(ctx context.Context, err error) error {
 	waiting := make(chan string, len(c.Addrs))
 	for _, addr := range c.Addrs {
 		go func() {
-			status, err := c.Probe(ctx, addr)
+			status, err := c.Probe(ctx, addr, AnswerWithin)
 			if err == nil && status.Waiting == "" {
 				status.Waiting = "the cluster was briefly without a leader"
 			}

@@ -1,0 +1,72 @@
+//go:build slow
+
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// probedNode reports its cluster's ID after a delay.
+type probedNode struct {
+	remote.Server
+	clusterID string
+	delay     time.Duration
+}
+
+func (n probedNode) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
+	if !retry.Sleep(ctx, n.delay) {
+		return registry.ClusterStatus{}, ctx.Err()
+	}
+	return registry.ClusterStatus{ClusterID: n.clusterID}, nil
+}
+
+func (probedNode) Close() error { return nil }
+
+func TestCheckOthersGone_FindsEveryRunningMember(t *testing.T) {
+	silent := probedNode{clusterID: "old", delay: time.Hour}
+	running := probedNode{clusterID: "old"}
+	// A node waits two seconds for the status of a silent member.
+	waiting := probedNode{clusterID: "old", delay: 2500 * time.Millisecond}
+	for _, test := range []struct {
+		name   string
+		others []probedNode
+		want   string
+	}{
+		{"it waits for a silent member", []probedNode{silent, waiting, silent}, "node n2 "},
+		{"it follows many silent members", []probedNode{silent, silent, silent, silent, silent, silent, running}, "node n7 "},
+		{"the others are silent or in another cluster", []probedNode{silent, {clusterID: "new"}}, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				folder := &cluster.Folder{NodeID: "s1", ClusterID: "old", Members: []cluster.FolderMember{{ID: "s1", Addr: "s1"}}}
+				nodes := map[string]probedNode{"s1": running}
+				for i, other := range test.others {
+					id := fmt.Sprint("n", i+1)
+					nodes[id] = other
+					folder.Members = append(folder.Members, cluster.FolderMember{ID: id, Addr: id, Voter: true})
+				}
+				dial := func(addrs []string, _ time.Duration, _ ...client.Option) (remote.Server, error) {
+					return nodes[addrs[0]], nil
+				}
+				env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
+				g := &group{conn: remote.NewConnector(nil, env, dial)}
+				err := g.checkOthersGone(t.Context(), folder)
+				if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+					t.Errorf("got %v, want %q", err, test.want)
+				}
+			})
+		})
+	}
+}
