@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"os"
+	"path"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -22,8 +23,8 @@ func AvailableMemory() uint64 { return cmp.Or(availableMemory(simhook.Root), unk
 func availableMemory(root string) uint64 {
 	least := uint64(math.MaxUint64)
 	// A limit is in bytes, or "max".
-	limit := func(path string) {
-		text, _ := os.ReadFile(filepath.Join(root, path))
+	limit := func(name string) {
+		text, _ := os.ReadFile(filepath.Join(root, name))
 		if bytes, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil && bytes > 0 {
 			least = min(least, bytes)
 		}
@@ -43,9 +44,9 @@ func availableMemory(root string) uint64 {
 		}
 		// The limits of all ancestor groups apply too. In a container the path may not exist, and
 		// the group is mounted at the root.
-		for path := parts[2]; ; path = filepath.Dir(path) {
-			limit(filepath.Join(folder, path, file))
-			if path == "/" || path == "." {
+		for group := parts[2]; ; group = path.Dir(group) {
+			limit(filepath.Join(folder, group, file))
+			if group == "/" || group == "." {
 				break
 			}
 		}

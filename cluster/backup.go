@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-registry/holdfast/cluster/wal"
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -69,7 +70,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 		return err
 	}
 	if err = write(partial); err == nil {
-		err = partial.Sync()
+		err = fsync.File(partial)
 	}
 	if err = errors.Join(err, partial.Close()); err == nil {
 		err = os.Rename(partial.Name(), path)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/hashicorp/raft"
 
@@ -199,7 +200,11 @@ func finishSettingAside(dir string) error {
 		if err != nil {
 			return notOpened(dir, path, err)
 		}
-		defer stable.Close()
+		if runtime.GOOS == "windows" {
+			stable.Close() // an open file cannot be renamed there
+		} else {
+			defer stable.Close()
+		}
 	}
 	_, _, err := FinishBeginning(dir)
 	return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
 )
 
 // lockWait is how long to wait for another process to release the data directory, as during a quick
@@ -58,8 +59,9 @@ func openStable(path string, readOnly bool) (*stableStore, error) {
 			return nil, err
 		}
 	}
-	store, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
+	store, err := raftboltdb.New(raftboltdb.Options{Path: path, NoSync: fsync.Skip, BoltOptions: &bbolt.Options{
 		Timeout: lockWait, ReadOnly: readOnly, FreelistType: bbolt.FreelistMapType, NoFreelistSync: !readOnly,
+		NoGrowSync: fsync.Skip,
 	}})
 	if err != nil {
 		return nil, err
@@ -100,7 +102,7 @@ func rewriteFile(path string) error {
 		return err
 	}
 	_, err = f.Write(data)
-	return errors.Join(err, f.Sync(), f.Close())
+	return errors.Join(err, fsync.File(f), f.Close())
 }
 
 // LoadLog implements [wal.List].

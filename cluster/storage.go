@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 )
 
 // Names inside a data directory.
@@ -138,7 +139,7 @@ func notOpened(dir, path string, err error) error {
 	if errors.Is(err, bbolterrors.ErrTimeout) {
 		return fmt.Errorf("data directory %s is in use by another process: stop that process first", dir)
 	}
-	if errors.Is(err, syscall.ENOSPC) {
+	if oserror.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("open %s: %w; free up space on this node's disk, then restart the node", path, err)
 	}
 	return fmt.Errorf("open %s: %w", path, err)

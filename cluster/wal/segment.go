@@ -8,11 +8,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
 )
 
 // fileSuffix is the extension of segment files.
@@ -159,6 +160,9 @@ func (f *file) write(b []byte, at uint32) error {
 		}
 		f.size.Store(size)
 	}
+	if fsync.Skip {
+		return nil
+	}
 	return syncData(f.f)
 }
 
@@ -211,13 +215,4 @@ func (f *file) entries(last uint64) ([]uint32, error) {
 
 // SyncFolder syncs a directory. Syncing a file does not guarantee that its directory entry is
 // durable.
-func SyncFolder(dir string) error {
-	if runtime.GOOS == "windows" {
-		return nil // directories cannot be synced there
-	}
-	folder, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
-}
+func SyncFolder(dir string) error { return fsync.Dir(dir) }

@@ -100,7 +100,7 @@ func All() []Mutant {
 			Name: "fsync", Breaks: "log, term and vote are written without fsync",
 			Edits: []variant.Edit{
 				{File: "cluster/wal/sync_linux.go", Old: `synced = syscall.Fdatasync(int(fd))`, New: `synced = nil`},
-				{File: "cluster/stable_store.go", Old: `raftboltdb.Options{`, New: `raftboltdb.Options{NoSync: true, `},
+				{File: "cluster/stable_store.go", Old: `NoSync: fsync.Skip`, New: `NoSync: true`},
 			},
 			Run: Run{"log", "powerloss", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree, check.LeaderReturns}},
 		},

@@ -1,16 +1,21 @@
 package snapshot
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
+	"syscall"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 	"github.com/holdfast-registry/holdfast/internal/core/simhook"
 )
 
@@ -97,7 +102,7 @@ func (s *sink) sync() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(file.Sync(), file.Close())
+	return errors.Join(fsync.File(file), file.Close())
 }
 
 func (s *sink) beginVerification() {
@@ -142,7 +147,7 @@ func (s *sink) commit() error {
 	err := wal.SyncFolder(s.store.Path(s.ID()) + TempSuffix)
 	if err != nil {
 		err = errors.Join(err, s.SnapshotSink.Cancel())
-	} else if err = simhook.Write(s.store.dir, Dir, s.SnapshotSink.Close); err == nil {
+	} else if err = simhook.Write(s.store.dir, Dir, s.closeFiles); err == nil {
 		s.store.failpoint("snapshot.mark.before")
 		err = s.store.RaiseHighWaterMark(s.index)
 	}
@@ -150,6 +155,21 @@ func (s *sink) commit() error {
 		s.store.OnFailure(err)
 	}
 	return err
+}
+
+// closeFiles lets Raft put the snapshot in place, and delete the outdated ones. Windows cannot
+// delete a snapshot that is being read, for example for a slow follower. Raft reports that as a
+// failure of the new snapshot, and then overlooks the half-deleted one.
+func (s *sink) closeFiles() error {
+	err := s.SnapshotSink.Close()
+	if runtime.GOOS != "windows" || err != nil && !oserror.Is(err, syscall.EBUSY) {
+		return err
+	}
+	if _, statErr := os.Stat(s.store.Path(s.ID())); statErr != nil {
+		return cmp.Or(err, statErr)
+	}
+	_ = s.store.RemoveOutdated() // the next snapshot tries again
+	return nil
 }
 
 // Cancel implements [raft.SnapshotSink].

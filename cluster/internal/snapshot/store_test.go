@@ -45,34 +45,41 @@ func TestStore_DiskErrorWithoutFailureCallback(t *testing.T) {
 	}
 }
 
-// A sync opens the file by its name, so one that was moved away shows when syncs happen.
-func TestSink_SyncsAsItIsWritten(t *testing.T) {
+// On Windows, a file cannot be deleted while it is open.
+func TestSink_OutdatedSnapshotIsBeingRead(t *testing.T) {
 	store, err := NewStore(t.TempDir(), raft.NewInmemStore())
 	if err != nil {
 		t.Fatal(err)
 	}
-	var failure error
-	store.OnFailure = func(err error) { failure = err }
-	sink, err := store.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil)
+	store.OnFailure = func(err error) { t.Errorf("false disk alarm: %v", err) }
+	take := func(index uint64) (id string) {
+		sink, err := store.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		MarkLocal(sink)
+		if _, err := io.WriteString(sink, "state"); err != nil {
+			t.Fatal(err)
+		}
+		if err := sink.Close(); err != nil {
+			t.Fatal(err)
+		}
+		return sink.ID()
+	}
+	_, reader, err := store.Open(take(1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer sink.Cancel()
-	MarkLocal(sink)
-	half := make([]byte, syncBytes/2)
-	for range 3 {
-		if _, err := sink.Write(half); err != nil {
-			t.Fatal(err)
-		}
+	take(2)
+	if newest := take(3); store.Newest() != newest {
+		t.Errorf("the newest snapshot is %q, want %q", store.Newest(), newest)
 	}
-	path := filepath.Join(store.Path(sink.ID())+TempSuffix, stateFile)
-	if err := os.Rename(path, path+".moved"); err != nil {
-		t.Fatal(err)
+	if content, err := io.ReadAll(reader); string(content) != "state" {
+		t.Errorf("the reader got %q, %v", content, err)
 	}
-	if _, err := sink.Write(half[1:]); err != nil {
-		t.Fatalf("a sync came early: %v", err)
-	}
-	if _, err := sink.Write(half[:1]); err == nil || failure == nil {
-		t.Errorf("the failed sync returned %v and reported %v", err, failure)
+	reader.Close()
+	take(4)
+	if all, err := store.All(); len(all) != Retained {
+		t.Errorf("the directory has %v, %v; want %d snapshots", all, err, Retained)
 	}
 }

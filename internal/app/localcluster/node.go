@@ -185,13 +185,13 @@ func (n *Node) signal(s os.Signal) (*running, error) {
 
 // Pause freezes the process with SIGSTOP. Its connections stay open.
 func (n *Node) Pause() error {
-	_, err := n.signal(syscall.SIGSTOP)
+	_, err := n.signal(PauseSignal)
 	return err
 }
 
 // Resume resumes a paused process with SIGCONT.
 func (n *Node) Resume() error {
-	_, err := n.signal(syscall.SIGCONT)
+	_, err := n.signal(ResumeSignal)
 	return err
 }
 

@@ -10,9 +10,10 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
 )
 
 const (
@@ -79,7 +80,7 @@ func (d directory) write(path string, r io.Reader) error {
 		return err
 	}
 	if _, err = io.Copy(file, r); err == nil {
-		err = file.Sync()
+		err = fsync.File(file)
 	}
 	if err = cmp.Or(err, file.Close()); err == nil {
 		err = os.MkdirAll(filepath.Dir(path), 0o700)
@@ -94,7 +95,7 @@ func (d directory) write(path string, r io.Reader) error {
 	// Sync every level: a concurrent Put may have created one without having synced it yet.
 	for err == nil && path != string(d) {
 		path = filepath.Dir(path)
-		err = syncDir(path)
+		err = fsync.Dir(path)
 	}
 	return err
 }
@@ -177,17 +178,5 @@ func makeDir(path string) error {
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncDir(parent)
-}
-
-func syncDir(path string) error {
-	if runtime.GOOS == "windows" { // which cannot sync a directory
-		return nil
-	}
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
+	return fsync.Dir(parent)
 }

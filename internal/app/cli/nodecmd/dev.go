@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/console"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 )
 
 // httpPortOffset is the default distance from a node's port to its HTTP port.
@@ -134,7 +135,7 @@ func (f *devFlags) checkPorts() error {
 			addr, flag := use[0], use[1]
 			l, err := net.Listen("tcp", addr)
 			switch {
-			case errors.Is(err, syscall.EADDRINUSE):
+			case oserror.Is(err, syscall.EADDRINUSE):
 				_, port, _ := net.SplitHostPort(addr)
 				return fmt.Errorf("port %s is in use, perhaps by another development cluster: stop it, or choose other ports with %s (nodes use consecutive ports from there)", port, flag)
 			case err != nil:

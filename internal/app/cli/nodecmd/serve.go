@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/app/profiles"
 	"github.com/holdfast-registry/holdfast/internal/app/tracing"
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 )
 
 type group struct {
@@ -158,7 +159,7 @@ func needsOperator(failure error) bool {
 
 // startError names the address if it is already in use.
 func startError(addr, httpAddr string, err error) error {
-	if !errors.Is(err, syscall.EADDRINUSE) {
+	if !oserror.Is(err, syscall.EADDRINUSE) {
 		return err
 	}
 	taken := addr

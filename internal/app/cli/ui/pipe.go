@@ -1,9 +1,10 @@
 package ui
 
 import (
-	"errors"
 	"io"
 	"syscall"
+
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 )
 
 // SurviveClosedStdout discards the output once its reader has exited, as in "holdfast ... | head".
@@ -18,7 +19,7 @@ type optionalOutput struct{ w io.Writer }
 
 func (o optionalOutput) Write(p []byte) (int, error) {
 	n, err := o.w.Write(p)
-	if errors.Is(err, syscall.EPIPE) {
+	if oserror.Is(err, syscall.EPIPE) {
 		return len(p), nil
 	}
 	return n, err

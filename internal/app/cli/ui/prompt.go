@@ -9,22 +9,16 @@ import (
 	"os"
 	"strings"
 
+	"github.com/mattn/go-isatty"
+
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// IsTerminal reports whether a stream is a character device other than /dev/null.
+// IsTerminal reports whether a stream is a terminal, or a console on Windows.
 func IsTerminal(stream any) bool {
 	file, ok := stream.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	null, err := os.Stat(os.DevNull)
-	return err == nil && !os.SameFile(info, null)
+	return ok && isatty.IsTerminal(file.Fd())
 }
 
 // CannotConfirm returns the usage error for a command that needs --yes, because nobody can answer
