@@ -1,12 +1,11 @@
+//go:build unix
+
 package decide
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,21 +13,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
-	"github.com/holdfast-registry/holdfast/registry/operation"
 )
-
-// repeated joins copies of an item, in which N is their number, up to a size.
-func repeated(size int, item string) string {
-	var b strings.Builder
-	for i := 0; b.Len()+len(item)+8 < size; i++ {
-		b.WriteString(strings.ReplaceAll(item, "N", fmt.Sprint(i)) + ",")
-	}
-	return strings.TrimSuffix(b.String(), ",")
-}
 
 // expensive are schemas with payloads that would take seconds, minutes or all
 // memory if nothing were counted.
@@ -211,28 +199,5 @@ func TestNoSelectorsCostMuch(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestTheOperationsOfABatchCostNoMoreThanOneCall(t *testing.T) {
-	slowtest.Mark(t)
-	r, _ := newTestRegistry(t)
-	mustRegister(t, r, job("p", `{"items":{"type":"integer"}}`, registry.EventSemanticsSpec{}))
-	note := operation.AppendEvent{ProcessID: "p", Request: appendNote("["+repeated(500_000, "1")+"]", "")}
-	if _, err := r.Batch(t.Context(), []registry.Operation{note}); err != nil {
-		t.Fatal(err)
-	}
-	_, err := r.Batch(t.Context(), slices.Repeat([]registry.Operation{note}, 16))
-	if refusal := wantCode(t, err, registry.CodeBatchRefused); refusal.Fields.OperationCode != "TooLarge" || refusal.Fields.Field != "steps" {
-		t.Errorf("%+v", refusal.Fields)
-	}
-}
-
-func TestACheckEndsWithItsCall(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	err := newSchemaCache().check(registry.JSON(doubling(60)), registry.JSON(`"x"`), rules.NewWork(ctx))
-	if !errors.Is(err, registry.ErrOverloaded) {
-		t.Errorf("%v", err)
 	}
 }

@@ -1,4 +1,4 @@
-//go:build slow
+//go:build unix && slow
 
 // Package examples_test builds the examples and runs each as a process of its
 // own against a real cluster.

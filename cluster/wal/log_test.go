@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -393,8 +394,8 @@ func TestOpen_RejectsLogWithLostEntries(t *testing.T) {
 		edit  func(data []byte, at int) []byte
 		want  string
 	}{
-		"a file is gone":                      {4, 0, func([]byte, int) []byte { return nil }, "no such file"},
-		"the last file is gone":               {10, 0, func([]byte, int) []byte { return nil }, "no such file"},
+		"a file is gone":                      {4, 0, func([]byte, int) []byte { return nil }, syscall.ENOENT.Error()},
+		"the last file is gone":               {10, 0, func([]byte, int) []byte { return nil }, syscall.ENOENT.Error()},
 		"the last file is empty":              {10, 0, func([]byte, int) []byte { return []byte{} }, "corrupt"},
 		"the last file has only its head":     {10, 0, func(data []byte, at int) []byte { return data[:headerBytes] }, "entry 10 was synced"},
 		"the head of a file is damaged":       {4, 0, func(data []byte, at int) []byte { data[9] ^= 1; return data }, "corrupt"},

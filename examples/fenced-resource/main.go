@@ -1,3 +1,5 @@
+//go:build unix
+
 // Command fenced-resource shows how an external store uses fencing tokens to reject writes from a
 // stale lease owner. Worker a, a subprocess, is paused just before a write to the store. Worker b
 // takes over the lease, worker a resumes, and the store rejects its write.

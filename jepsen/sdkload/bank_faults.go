@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
@@ -28,7 +29,7 @@ func (v *victim) harm(load context.Context, p *process) syscall.Signal {
 			return syscall.SIGTERM
 		}
 		// What the process has sent takes effect, but it does not see the response.
-		p.signal(syscall.SIGSTOP)
+		p.signal(localcluster.PauseSignal)
 		resume := time.Now().Add(v.lease + v.between(500*time.Millisecond, 2*time.Second))
 		if v.role == anyRelay {
 			v.forgetJobs(load) // while the trap holds up its successor too

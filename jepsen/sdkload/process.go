@@ -105,10 +105,10 @@ func (p *process) readReports(stdout io.Reader, observe func(history.Report)) er
 // pause freezes the process for a duration, or until ctx is done.
 func (p *process) pause(ctx context.Context, duration time.Duration) {
 	p.life.Lost, p.life.PausedNs = true, p.recorder.NowNs()
-	p.signal(syscall.SIGSTOP)
+	p.signal(localcluster.PauseSignal)
 	retry.Sleep(ctx, duration)
 	p.life.ResumedNs = p.recorder.NowNs()
-	p.signal(syscall.SIGCONT)
+	p.signal(localcluster.ResumeSignal)
 }
 
 func (p *process) hasExited() bool {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -162,10 +163,10 @@ func (ws *Workers) live(load context.Context, name string, asHolder, asWaiter bo
 	case fate == 2 || paused:
 		// Its leases may run out, and its handlers go on all the same.
 		p.life.Lost, p.life.PausedNs = true, ws.recorder.NowNs()
-		err := p.command.Process.Signal(syscall.SIGSTOP)
+		err := p.command.Process.Signal(localcluster.PauseSignal)
 		ws.rest(load, worker.LeaseTTL/2, 2*worker.LeaseTTL)
 		p.life.ResumedNs = ws.recorder.NowNs()
-		err = errors.Join(err, p.command.Process.Signal(syscall.SIGCONT))
+		err = errors.Join(err, p.command.Process.Signal(localcluster.ResumeSignal))
 		ws.rest(load, 100*time.Millisecond, time.Second)
 		return errors.Join(err, p.end(syscall.SIGTERM))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
@@ -26,7 +27,7 @@ func TestArchiveCommands(t *testing.T) {
 	}
 	expect(cmdline.ExitOK, "no archive is registered", "archive", "status")
 	expect(cmdline.ExitError, "--from", "archive", "get", "a")
-	expect(cmdline.ExitUsage, "no such file", "archive", "get", "a", "--from", url)
+	expect(cmdline.ExitUsage, syscall.ENOENT.Error(), "archive", "get", "a", "--from", url)
 	expect(cmdline.ExitUsage, "a database is required", "archive", "run")
 	expect(cmdline.ExitUsage, "at least 1h", "archive", "run", "--to", url, "--keep", "90s")
 	expect(cmdline.ExitOK, "No archive is registered", "retention", "set", "--failed", "archived")

@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
@@ -22,7 +25,8 @@ var binary string
 
 func TestMain(m *testing.M) {
 	supervisor.RunGuardIfRequested()
-	if filepath.Base(os.Args[0]) == binaryName {
+	if strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") == binaryName {
+		fsync.Skip = true
 		Main()
 	}
 	go paceCollector() // as in Main: each command builds the whole tree of commands, which becomes garbage
@@ -57,5 +61,8 @@ func installBinary(dir string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, binaryName)
+	if runtime.GOOS == "windows" {
+		path += ".exe"
+	}
 	return path, os.WriteFile(path, content, 0o755)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -162,10 +163,11 @@ func TestLeaseReads_AskForViews(t *testing.T) {
 		d := newDeskWithLostLocks(t)
 		reads := &leaseReads{desk: d}
 		d.server = reads
-		for _, command := range []string{
-			"lease get " + lockName, "lease list", "job get " + lockName, "job list", "process get " + lockName, "lock list",
-			fmt.Sprintf("lease reclaim %s --owner me --ttl 1m --pid %d", longerName, os.Getpid()), "lease release --force " + lockName,
-		} {
+		commands := []string{"lease get " + lockName, "lease list", "job get " + lockName, "job list", "process get " + lockName, "lock list"}
+		if runtime.GOOS == "linux" { // --pid needs /proc
+			commands = append(commands, fmt.Sprintf("lease reclaim %s --owner me --ttl 1m --pid %d", longerName, os.Getpid()))
+		}
+		for _, command := range append(commands, "lease release --force "+lockName) {
 			reads.withView = nil
 			d.run(strings.Fields(command + " --output " + format)...)
 			got := fmt.Sprint(reads.withView)

@@ -184,7 +184,9 @@ func TestServeAndDev_NodeExit(t *testing.T) {
 				}
 				return fakeNode{config, &closed}, nil
 			}
-			t.Setenv("TMPDIR", t.TempDir())
+			temporary := t.TempDir()
+			t.Setenv("TMPDIR", temporary)
+			t.Setenv("TMP", temporary) // for Windows
 			got := d.run(test.args...)
 			if got.code != test.code || !strings.Contains(got.stderr, test.says) || closed.Load() != test.closed {
 				t.Errorf("exit code %d, %d nodes closed, stderr %q", got.code, closed.Load(), got.stderr)

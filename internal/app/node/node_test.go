@@ -197,7 +197,7 @@ func TestANodeDoesNotStart(t *testing.T) {
 	}{
 		"without being among its peers":       {node.Config{ID: "n2", Addr: "127.0.0.1:0", Peers: peers}, "not in the peer list"},
 		"without peers and an address":        {node.Config{ID: "n2", Addr: "127.0.0.1:0"}, "neither peers nor an advertised address"},
-		"on an address that is not its own":   {node.Config{ID: "n1", Addr: "192.0.2.1:1", Peers: peers}, "cannot assign"},
+		"on an address that is not its own":   {node.Config{ID: "n1", Addr: "192.0.2.1:1", Peers: peers}, "bind: "},
 		"when its HTTP address is not usable": {node.Config{ID: "n1", Addr: "127.0.0.1:0", HTTPAddr: "192.0.2.1:1", Peers: peers}, "HTTP"},
 	} {
 		t.Run(name, func(t *testing.T) {

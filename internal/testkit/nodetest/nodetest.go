@@ -4,7 +4,6 @@ package nodetest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
@@ -161,7 +161,7 @@ func (c *Cluster) startNode(i int, dir string, join func(*node.Config)) {
 	// While another test starts a process, that child has a copy of each socket, even one just closed here.
 	Eventually(c.T, "the node's port is free", func() error {
 		started, err = node.Start(c.T.Context(), config)
-		if errors.Is(err, syscall.EADDRINUSE) {
+		if oserror.Is(err, syscall.EADDRINUSE) {
 			return err
 		}
 		return nil

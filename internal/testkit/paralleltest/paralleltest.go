@@ -3,7 +3,6 @@
 package paralleltest
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -12,9 +11,10 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/fsync"
 )
 
 // slots is the number of cluster tests that may run concurrently. They mostly wait, but more of
@@ -32,9 +32,10 @@ var holders sync.Map
 var lockDir = os.TempDir()
 
 // Main runs the tests of a package in which most tests start clusters. It defaults -parallel to the
-// number of slots, and keeps temporary directories in memory where possible.
+// number of slots, skips syncs, and keeps temporary directories in memory where possible.
 func Main(m *testing.M) int {
 	flag.Parse()
+	SkipSyncs()
 	chosen := false
 	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "test.parallel" })
 	if !chosen {
@@ -48,6 +49,14 @@ func Main(m *testing.M) int {
 	}
 	defer remove()
 	return m.Run()
+}
+
+// SkipSyncs turns off the syncs of this process, unless it runs benchmarks. Each would cost a Mac about
+// 18 ms, and prove nothing: written data survives a process crash without a sync, and
+// jepsen/powerloss tests power loss. Call it from TestMain.
+func SkipSyncs() {
+	flag.Parse()
+	fsync.Skip = flag.Lookup("test.bench").Value.String() == ""
 }
 
 // Await blocks until one of the machine-wide slots is free, unless the test or an ancestor has one
@@ -102,12 +111,12 @@ func awaitSlot(t testing.TB) *os.File {
 func trySlot(t testing.TB, slot int) *os.File {
 	t.Helper()
 	file := openLock(t, strconv.Itoa(slot))
-	err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if err == nil {
+	locked, err := tryLockFile(file)
+	if locked {
 		return file
 	}
 	file.Close()
-	if !errors.Is(err, syscall.EWOULDBLOCK) {
+	if err != nil {
 		t.Fatal(err)
 	}
 	return nil

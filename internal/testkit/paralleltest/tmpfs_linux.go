@@ -17,8 +17,7 @@ const (
 )
 
 // useMemory moves the tests' temporary directories to tmpfs, if available, and returns a cleanup
-// function. Otherwise nodes spend most of their time in fsync, which proves nothing here: written
-// data survives a process crash without it, and jepsen/powerloss tests power loss.
+// function. That also spares the syncs that Main cannot skip: those of other processes and of libraries.
 func useMemory() (remove func(), err error) {
 	var place syscall.Statfs_t
 	if err := syscall.Statfs(memoryDir, &place); err != nil || place.Flags&noExec != 0 || place.Bavail*uint64(place.Bsize) < minFreeBytes {

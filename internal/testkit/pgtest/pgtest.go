@@ -1,5 +1,3 @@
-//go:build unix
-
 // Package pgtest runs a real PostgreSQL server on loopback for a test. It needs the binary postgres in
 // PATH or where Debian installs it.
 package pgtest

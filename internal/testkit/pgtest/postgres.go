@@ -1,5 +1,3 @@
-//go:build unix
-
 package pgtest
 
 import (
@@ -12,12 +10,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"syscall"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
@@ -40,6 +40,9 @@ const (
 
 // Find returns the path of the binary postgres.
 func Find() (string, error) {
+	if runtime.GOOS == "windows" {
+		return "", errors.New("the tests control PostgreSQL with Unix signals")
+	}
 	path, err := prereqtest.Find("postgres")
 	if err != nil {
 		return "", errors.New("PostgreSQL is not installed: put postgres in PATH")
@@ -74,9 +77,7 @@ func Create(addr string, settings ...string) (*Postgres, error) {
 func (p *Postgres) command(path string, args ...string) *exec.Cmd {
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = p.dir, []string{}, sysProcAttr()
-	if os.Getuid() == 0 {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
-	}
+	dropRoot(cmd)
 	return cmd
 }
 
@@ -150,17 +151,17 @@ func (p *Postgres) Kill() {
 func (p *Postgres) Pause() (resume func()) {
 	backends := p.freeze()
 	return func() {
-		signalAll(backends, syscall.SIGCONT)
-		p.process.Signal(syscall.SIGCONT)
+		signalAll(backends, localcluster.ResumeSignal)
+		p.process.Signal(localcluster.ResumeSignal)
 	}
 }
 
 // freeze stops the server and its children, and returns those. Each has a process group of its own.
 // A stopped server reaps none of them, so their IDs are not reused.
 func (p *Postgres) freeze() []int {
-	p.process.Signal(syscall.SIGSTOP)
+	p.process.Signal(localcluster.PauseSignal)
 	backends := children(p.process.Pid)
-	signalAll(backends, syscall.SIGSTOP)
+	signalAll(backends, localcluster.PauseSignal)
 	return backends
 }
 
@@ -179,7 +180,10 @@ func children(parent int) (pids []int) {
 
 func signalAll(pids []int, signal syscall.Signal) {
 	for _, pid := range pids {
-		syscall.Kill(pid, signal)
+		if process, err := os.FindProcess(pid); err == nil {
+			process.Signal(signal)
+			process.Release()
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
@@ -182,7 +181,7 @@ func (s *soak) runOffline(ctx context.Context, args ...string) ([]byte, error) {
 	command := exec.CommandContext(ctx, s.binary, args...)
 	command.Env = []string{}
 	// Ctrl-C must not reach the command, whose failure would look like a violation.
-	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	command.SysProcAttr = ownProcessGroup()
 	output, err := command.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return nil, violation("holdfast %s: %v: %s", strings.Join(args, " "), exit, exit.Stderr)

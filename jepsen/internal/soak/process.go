@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -98,8 +97,8 @@ func (p *process) measure(ctx context.Context) (measures, error) {
 	}
 }
 
-func (p *process) pause() error  { return p.command.Process.Signal(syscall.SIGSTOP) }
-func (p *process) resume() error { return p.command.Process.Signal(syscall.SIGCONT) }
+func (p *process) pause() error  { return p.command.Process.Signal(localcluster.PauseSignal) }
+func (p *process) resume() error { return p.command.Process.Signal(localcluster.ResumeSignal) }
 
 func (p *process) kill() error {
 	if p.command == nil {

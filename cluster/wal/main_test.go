@@ -1,0 +1,12 @@
+package wal
+
+import (
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+)
+
+func TestMain(m *testing.M) {
+	paralleltest.SkipSyncs()
+	m.Run()
+}
