@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -225,38 +223,6 @@ func (g *group) emitRecovered(r recovered, nodeID string) error {
 			t.Line(command)
 		}
 	})
-}
-
-// probeTimeout is well above the two seconds for which a node's status waits for a silent member.
-// After a disaster, a survivor usually has such a member.
-const probeTimeout = 5 * time.Second
-
-// checkOthersGone returns an error if another member of the old cluster
-// responds. The cluster may still work, or that node may have more data.
-func (g *group) checkOthersGone(ctx context.Context, folder *cluster.Folder) error {
-	if folder == nil {
-		return nil // a backup does not have the addresses of its nodes
-	}
-	// The probes run concurrently, so that silent members do not add up their timeouts.
-	running := make([]bool, len(folder.Members))
-	var probes sync.WaitGroup
-	for i, m := range folder.Members {
-		if m.ID == folder.NodeID {
-			continue
-		}
-		probes.Go(func() {
-			status, err := g.conn.Probe(ctx, m.Addr, probeTimeout)
-			running[i] = err == nil && status.ClusterID == folder.ClusterID
-		})
-	}
-	probes.Wait()
-	for i, m := range folder.Members {
-		if running[i] {
-			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
-				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
-		}
-	}
-	return nil
 }
 
 // oldStateText describes what the new cluster will start with.

@@ -4,7 +4,9 @@ package backupcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +15,9 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -68,5 +72,31 @@ func TestCheckOthersGone_FindsEveryRunningMember(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestCheckOthersGone_WarnsOfAMemberThatGivesNoStatus(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	folder := &cluster.Folder{NodeID: "s1", ClusterID: "old", Members: []cluster.FolderMember{
+		{ID: "n1", Addr: listener.Addr().String()},
+		{ID: "n2", Addr: nodetest.FreeAddrs(t, 1)[0]},
+	}}
+	dial := func([]string, time.Duration, ...client.Option) (remote.Server, error) {
+		return nil, errors.New("wrong credentials")
+	}
+	var stderr strings.Builder
+	term := &ui.Terminal{Stderr: &stderr, Format: ui.FormatText}
+	env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
+	g := &group{term: term, conn: remote.NewConnector(term, env, dial)}
+	if err := g.checkOthersGone(t.Context(), folder); err != nil {
+		t.Fatal(err)
+	}
+	got := stderr.String()
+	if !strings.Contains(got, "node n1 may still be running") || !strings.Contains(got, "wrong credentials") || strings.Contains(got, "node n2") {
+		t.Errorf("the warnings are %q", got)
 	}
 }

@@ -82,8 +82,8 @@ const (
 	SilentFor = 3 * time.Second
 	// AnswerWithin is the timeout for probing whether a node is reachable.
 	AnswerWithin = time.Second
-	// statusWithin exceeds the two seconds for which a node's status waits for a silent member.
-	statusWithin = 3 * time.Second
+	// statusWithin is well above the two seconds for which a node's status waits for a silent member.
+	statusWithin = 5 * time.Second
 )
 
 // countAnswers rewrites a NoLeader error to say how many nodes are reachable and what they are
@@ -92,7 +92,7 @@ func (c *Connector) countAnswers(ctx context.Context, err error) error {
 	waiting := make(chan string, len(c.Addrs))
 	for _, addr := range c.Addrs {
 		go func() {
-			status, err := c.Probe(ctx, addr, statusWithin)
+			status, err := c.Probe(ctx, addr)
 			if err == nil && status.Waiting == "" {
 				status.Waiting = "the cluster was briefly without a leader"
 			}

@@ -124,10 +124,10 @@ func (c *Connector) WithAnyCluster(ctx context.Context, logger *slog.Logger, bod
 	}
 }
 
-// Probe returns the cluster status from the node at addr, or an error if it does not respond within
-// timeout. A failed attempt is retried only for [AnswerWithin], so a closed port does not cost all of it.
-func (c *Connector) Probe(ctx context.Context, addr string, timeout time.Duration) (registry.ClusterStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// Probe returns the cluster status from the node at addr, or an error if it does not respond. A failed
+// attempt is retried only for [AnswerWithin].
+func (c *Connector) Probe(ctx context.Context, addr string) (registry.ClusterStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	s, err := c.Dial([]string{addr}, AnswerWithin, client.WithoutSessions())
 	if err != nil {

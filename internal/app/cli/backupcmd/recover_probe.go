@@ -1,0 +1,61 @@
+package backupcmd
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// probeResult is what is known about a member of the old cluster.
+type probeResult struct {
+	running bool
+	// doubt is why something that listens at the member's address gave no status, as when it is
+	// frozen or rejects the caller's credentials.
+	doubt error
+}
+
+// checkOthersGone returns an error if another member of the old cluster responds. The cluster may
+// still work, or that node may have more data. A doubt is only a warning, because a node of the new
+// cluster may already be waiting at an old address.
+func (g *group) checkOthersGone(ctx context.Context, folder *cluster.Folder) error {
+	if folder == nil {
+		return nil // a backup does not have the addresses of its nodes
+	}
+	// The probes run concurrently, so that silent members do not add up their timeouts.
+	results := make([]probeResult, len(folder.Members))
+	var probes sync.WaitGroup
+	for i, m := range folder.Members {
+		if m.ID != folder.NodeID {
+			probes.Go(func() { results[i] = g.probe(ctx, m.Addr, folder.ClusterID) })
+		}
+	}
+	probes.Wait()
+	for i, m := range folder.Members {
+		if results[i].running {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
+				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
+		}
+		if doubt := results[i].doubt; doubt != nil {
+			g.term.Notice("warning: node %s may still be running, because %s accepts connections. Stop that node, or two clusters will grant leases. Its status is unavailable: %v", m.ID, m.Addr, doubt)
+		}
+	}
+	return nil
+}
+
+func (g *group) probe(ctx context.Context, addr, clusterID string) probeResult {
+	status, err := g.conn.Probe(ctx, addr)
+	if err == nil {
+		return probeResult{running: status.ClusterID == clusterID}
+	}
+	dialer := net.Dialer{Timeout: remote.AnswerWithin}
+	conn, dialErr := dialer.DialContext(ctx, "tcp", addr)
+	if dialErr != nil {
+		return probeResult{}
+	}
+	conn.Close()
+	return probeResult{doubt: err}
+}
