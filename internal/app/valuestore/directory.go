@@ -10,10 +10,13 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/fsync"
+	"github.com/holdfast-registry/holdfast/internal/core/oserror"
 )
 
 const (
@@ -86,7 +89,7 @@ func (d directory) write(path string, r io.Reader) error {
 		err = os.MkdirAll(filepath.Dir(path), 0o700)
 	}
 	if err == nil {
-		err = os.Rename(file.Name(), path)
+		err = replace(file.Name(), path)
 	}
 	if err != nil {
 		os.Remove(file.Name())
@@ -98,6 +101,19 @@ func (d directory) write(path string, r io.Reader) error {
 		err = fsync.Dir(path)
 	}
 	return err
+}
+
+// replace is [os.Rename]. Windows cannot replace a file that is open, as by a concurrent Put of the
+// same key, so there it tries for about two seconds.
+func replace(from, to string) error {
+	for tries := 1; ; tries++ {
+		err := os.Rename(from, to)
+		inUse := errors.Is(err, fs.ErrPermission) || oserror.Is(err, syscall.EBUSY)
+		if runtime.GOOS != "windows" || !inUse || tries == 100 {
+			return err
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
 }
 
 // removeStale ignores errors, because the next Put tries again.
