@@ -39,6 +39,7 @@ func (f *replayFlags) apply(cmd *cobra.Command, o *run.Options) error {
 	for flag, value := range map[string]any{
 		"nodes": earlier.Nodes, "clients": earlier.Clients, "time": earlier.Time, "workload": earlier.Workload,
 		"seed": earlier.Seed, "net": earlier.Net, "tls": earlier.TLS, "round-trip": earlier.RoundTrip, "far-node": earlier.FarNode,
+		"vm": earlier.VM,
 	} {
 		if !given(flag) {
 			err = errors.Join(err, cmd.Flags().Set(flag, fmt.Sprint(value)))

@@ -64,6 +64,7 @@ func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
 	flags.StringVar(&f.Net, "net", run.NetProxy, "`network` between nodes and clients: proxy, or netns (needs root on Linux; partitions only)")
 	flags.DurationVar(&f.RoundTrip, "round-trip", 0, "add this `duration` to each round trip between two nodes, during and between faults; clients stay near all nodes")
 	flags.StringVar(&f.FarNode, "far-node", "", "with --round-trip, delay only the links of the node with this `id`, such as n3")
+	flags.StringVar(&f.VM, "vm", "", "with --net netns, run n1 in a virtual machine, from the `directory` that deploy/check-systemd has filled")
 	flags.BoolVar(&f.TLS, "tls", false, "enable TLS, with certificates for nodes and tokens for clients")
 	flags.StringVar(&f.Dir, "dir", "", "empty or new `directory` for the run's output (default a temporary directory)")
 	flags.BoolVar(&f.keep, "keep", false, "keep the output directory and the nodes' data even if the run passes")
@@ -93,6 +94,7 @@ Exit codes:
 		Example: "  go run ./jepsen run --time 30s --workload mixed --nemesis kill,pause,partition --seed 7\n" +
 			"  go run ./jepsen run --nodes 5 --time 5m --nemesis slow,partition,membership --dir /tmp/run\n" +
 			"  go run ./jepsen run --nemesis kill,partition --round-trip 160ms --far-node n3\n" +
+			"  go run ./jepsen run --net netns --vm /tmp/image --nemesis vm-pause,vm-reset,vm-clock --time 5m\n" +
 			"  go run ./jepsen run --faults /tmp/run/faults.jsonl            # replay all faults\n" +
 			"  go run ./jepsen run --faults /tmp/run/faults.jsonl --only 3   # replay only the third\n" +
 			"  go run ./jepsen run --workload heavy --require full-log,large-snapshot --junit verdicts.xml",

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/hosts"
 	"github.com/holdfast-registry/holdfast/jepsen/powerloss"
+	"github.com/holdfast-registry/holdfast/jepsen/vm"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -23,6 +24,8 @@ import (
 type World struct {
 	Cluster *localcluster.Cluster
 	Network faultnet.Network
+	// Machine is the virtual machine of node [GuestID], or nil.
+	Machine *vm.Machine
 	// Hosts has the nodes' names if a nemesis needs them. moves counts the moves so far.
 	Hosts *hosts.Table
 	moves int
@@ -164,6 +167,8 @@ type Nemesis struct {
 	MovesNodes bool
 	// ReplacesNodes means that none of the initial nodes remains.
 	ReplacesNodes bool
+	// Machine means that it needs World.Machine, which no other nemesis supports.
+	Machine bool
 	// Cannot returns why it is unsupported on this machine and network, or "". It may be nil.
 	Cannot func(faultnet.Network) string
 	// Draw generates a fault, given the current leader.
@@ -232,6 +237,9 @@ func All() []Nemesis {
 			Name: "replace", Help: "replace all nodes, one after another; running clients must follow, and keep their leases",
 			Draw: drawReplace, Alone: true, ReplacesNodes: true,
 		},
+		{Name: "vm-pause", Help: "pause the leader's virtual machine, with its clocks; needs --vm", Draw: drawMachinePause, Machine: true, Alone: true, Nodes: 3},
+		{Name: "vm-reset", Help: "reset the leader's virtual machine, which loses its unsynced data; needs --vm", Draw: drawMachineReset, Machine: true, Alone: true, Nodes: 3},
+		{Name: "vm-clock", Help: "step the clock of the leader's virtual machine by up to a day; needs --vm", Draw: drawMachineClock, Machine: true, Alone: true, Nodes: 3, MovesClock: true},
 	}
 }
 

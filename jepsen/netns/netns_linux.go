@@ -39,7 +39,7 @@ type Namespaces struct {
 type host struct {
 	ip string
 	// namespace is empty for this process's own. device is the interface inside the namespace, and
-	// outside is its veth peer on the bridge.
+	// outside is its veth peer on the bridge, or the tap device of a virtual machine.
 	namespace, device, outside string
 }
 
@@ -105,14 +105,11 @@ func freeSubnet() (string, error) {
 func (n *Namespaces) Place(id string) (address string, enter []string, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	number := len(n.hosts)
-	if number > 200 {
-		return "", nil, errors.New("too many nodes for the addresses of one subnet")
+	h, err := n.addHost(id)
+	if err != nil {
+		return "", nil, err
 	}
-	pid := strconv.Itoa(os.Getpid())
-	h := &host{ip: fmt.Sprintf("%s.%d", n.subnet, number+10), namespace: namespacePrefix + pid + "-" + id, device: "eth0"}
-	h.outside = fmt.Sprintf("%s%s.%d", linkPrefix, pid, number)
-	n.hosts[id] = h
+	h.namespace, h.device = fmt.Sprintf("%s%d-%s", namespacePrefix, os.Getpid(), id), "eth0"
 	for _, args := range [][]string{
 		{"netns", "add", h.namespace},
 		{"link", "add", h.outside, "type", "veth", "peer", "name", h.device, "netns", h.namespace},
@@ -126,6 +123,32 @@ func (n *Namespaces) Place(id string) (address string, enter []string, err error
 		}
 	}
 	return h.ip, []string{"ip", "netns", "exec", h.namespace}, nil
+}
+
+// AddTap creates a tap device on the bridge, for a node in a virtual machine, which must take the
+// returned IP address itself. The links from such a node cannot be cut.
+func (n *Namespaces) AddTap(id string) (address, tap string, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	h, err := n.addHost(id)
+	if err != nil {
+		return "", "", err
+	}
+	if err := ip("tuntap", "add", h.outside, "mode", "tap"); err != nil {
+		return "", "", err
+	}
+	return h.ip, h.outside, ip("link", "set", h.outside, "master", n.bridge, "up")
+}
+
+// addHost allocates a node's IP address, and the name of its interface on the bridge.
+func (n *Namespaces) addHost(id string) (*host, error) {
+	number := len(n.hosts)
+	if number > 200 {
+		return nil, errors.New("too many nodes for the addresses of one subnet")
+	}
+	h := &host{ip: fmt.Sprintf("%s.%d", n.subnet, number+10), outside: fmt.Sprintf("%s%d.%d", linkPrefix, os.Getpid(), number)}
+	n.hosts[id] = h
+	return h, nil
 }
 
 // Name implements [faultnet.Network].
@@ -191,10 +214,13 @@ func (n *Namespaces) Close() (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for id, h := range n.hosts {
-		if h.namespace != "" {
-			// The interface is removed immediately, the namespace once it has no processes.
-			err = errors.Join(err, ip("link", "del", h.outside), ip("netns", "del", h.namespace))
+		// The interface is removed immediately, the namespace once it has no processes.
+		if h.outside != "" {
+			err = errors.Join(err, ip("link", "del", h.outside))
 			delete(n.hosts, id)
+		}
+		if h.namespace != "" {
+			err = errors.Join(err, ip("netns", "del", h.namespace))
 		}
 	}
 	if n.bridge != "" {

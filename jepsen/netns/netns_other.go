@@ -18,3 +18,6 @@ func New() (*Namespaces, error) {
 
 // Place is never called.
 func (*Namespaces) Place(string) (string, []string, error) { return "", nil, nil }
+
+// AddTap is never called.
+func (*Namespaces) AddTap(string) (string, string, error) { return "", "", nil }

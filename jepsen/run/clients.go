@@ -21,6 +21,9 @@ const lateCalls, mostDelay = 4, 150 * time.Millisecond
 // its session. The caller closes the client.
 func (r *run) dialClient(i int, credentials []client.Option) (*client.Client, []*workload.Client, error) {
 	options := append([]client.Option{client.WithAttemptTimeout(time.Second), client.WithRetryTimeout(2 * time.Second)}, credentials...)
+	if r.VM != "" {
+		options = append(options, client.WithDialOptions(grpc.WithChainUnaryInterceptor(paceCall)))
+	}
 	names := []string{fmt.Sprint("c", i+1)}
 	switch {
 	case i%2 == 1 && !r.workload.LosesAnswers:

@@ -68,6 +68,8 @@ type Options struct {
 	// RoundTrip is added between all nodes, or only between FarNode and the others if that is set.
 	RoundTrip time.Duration `json:"round_trip_ns,omitempty"`
 	FarNode   string        `json:"far_node,omitempty"`
+	// VM is the directory of an image in which the first node runs, or "".
+	VM string `json:"vm,omitempty"`
 	// Repeat has faults of an earlier run, which are done in place of random ones. The load
 	// then lasts beyond Time until all of them are done.
 	Repeat []Round `json:"repeat,omitempty"`
@@ -115,11 +117,11 @@ func (o Options) NodePackage() string {
 
 // expiresTrees reports whether the run has retention rules. Released nodes wait ten minutes before
 // they apply one, a fill must not shrink, and a jump of the clock would expire trees that no
-// operator has read yet.
+// operator has read yet. A node in a virtual machine lacks the failpoint that shortens the wait.
 func (o Options) expiresTrees() bool {
 	w, _ := workload.ByName(o.Workload) // Check tells about errors
 	chosen, _ := nemesis.ByNames(o.Nemeses)
-	return w.Workers && o.Time > history.TreeRetention &&
+	return w.Workers && o.Time > history.TreeRetention && o.VM == "" &&
 		!slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades || n.Fills || n.MovesClock })
 }
 
@@ -214,6 +216,9 @@ func prepare(o Options) (s *setup, err error) {
 	if s.workload, err = workload.ByName(o.Workload); err != nil {
 		return nil, err
 	}
+	if err := s.checkMachine(); err != nil {
+		return nil, err
+	}
 	if s.workload.SDKs {
 		if err := s.checkSDKs(); err != nil {
 			return nil, err
@@ -267,6 +272,10 @@ func prepare(o Options) (s *setup, err error) {
 func (s *setup) cannot(n nemesis.Nemesis) string {
 	changesAddrs := n.MovesNodes || n.ReplacesNodes
 	switch {
+	case n.Machine && s.VM == "":
+		return "it needs --vm"
+	case !n.Machine && s.VM != "":
+		return "it does not support --vm; use vm-pause, vm-reset or vm-clock"
 	case n.TLS && !s.TLS:
 		return "it needs --tls"
 	case s.Nodes < n.Nodes:

@@ -137,6 +137,9 @@ func (r *run) takeDown() (err error) {
 		if r.world.Hosts != nil {
 			r.world.Hosts.Close()
 		}
+		if r.world.Machine != nil {
+			err = errors.Join(err, r.world.Machine.Close())
+		}
 	}
 	return err
 }
@@ -150,7 +153,7 @@ func (r *run) build() (err error) {
 		volumes = max(volumes, n.Volume)
 	}
 	options.Args = append(options.Args, r.workload.Flags...)
-	if r.workload.SDKs {
+	if r.workload.SDKs && r.VM == "" {
 		options.Args = append(options.Args, "--value-store", filepath.Join(r.Dir, valuesDir))
 	}
 	if r.quota > 0 {
@@ -166,6 +169,11 @@ func (r *run) build() (err error) {
 		options.Front = n.Front
 	case *netns.Namespaces:
 		options.Place = n.Place
+		if r.VM != "" {
+			if err := r.placeGuest(&options, n); err != nil {
+				return err
+			}
+		}
 	}
 	if r.movesNodes() {
 		if err := r.nameNodes(&options); err != nil {
@@ -176,6 +184,11 @@ func (r *run) build() (err error) {
 		return err
 	}
 	r.world.Cluster = r.cluster
+	if r.VM != "" {
+		if err := r.configureGuest(options.Args); err != nil {
+			return err
+		}
+	}
 	r.world.Dial = func(addr string) (nemesis.Admin, error) { return r.dialAdmin(addr) }
 	return r.renewAdmin()
 }
@@ -204,6 +217,9 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 	}
 	if err := r.cluster.Start(); err != nil {
 		return config, err
+	}
+	if r.VM != "" {
+		r.world.AwaitGuest(ctx)
 	}
 	if err := r.cluster.AwaitReady(ctx); err != nil {
 		return config, fmt.Errorf("the cluster did not become ready: %w", err)
