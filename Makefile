@@ -199,10 +199,10 @@ ci: ## run the gate that every change must pass
 ci-full: ## run all checks on current libraries, and against the last two releases
 	.ci/run full
 
-ci-release: ## run the remaining checks: old libraries and the programs of earlier releases
+ci-release: ## run the remaining checks: old libraries, earlier releases, and arm64 and Windows
 	.ci/run release
 
-ci-nightly: ## simulate 40 hours of jobs and a CPU hour of consensus, with new seeds
+ci-nightly: ## run the simulation with new seeds, and the package in a virtual machine
 	.ci/run nightly
 
 clean: ## remove build output

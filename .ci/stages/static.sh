@@ -87,7 +87,9 @@ stage-actionlint() {
 
 stage-shellcheck() {
 	need_programs shellcheck:shellcheck
-	if command -v shellcheck; then shellcheck .ci/{publish,run,stage,test} .ci/stages/*.sh sdk/check; fi
+	if command -v shellcheck; then
+		shellcheck .ci/{publish,run,stage,test} .ci/stages/*.sh sdk/check deploy/check-systemd deploy/testdata/{follow,on-systemd}
+	fi
 }
 
 stage-manifests() { deploy/check; }

@@ -1,4 +1,4 @@
-# Runs the gate for each change, and every check at night and for a release.
+# Runs the gate and the quick tests on macOS for each change, and every check at night and for a release.
 # At night, it also scans the dependencies for known vulnerabilities.
 # Keep logic out of this file: only GitHub can run it.
 name: CI
@@ -74,6 +74,20 @@ jobs:
         with:
           name: failed-simulations
           path: /tmp/holdfast-jepsen-*/seed-*
+
+  # The README's test command, on a machine that has only Go.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: "1.27"
+          cache: false
+      - run: go test ./...
 
   audit:
     if: github.event_name == 'schedule'

@@ -124,6 +124,7 @@ func TestDeployChecksFailWithoutTheirTools(t *testing.T) {
 	for script, lack := range map[string][]string{
 		"deploy/check":          {"FAIL=@(python3|go|systemd-analyze) *", "EXITS=1 1 1 1 1 1"},
 		"deploy/check-packages": {"USER_ID=1000"},
+		"deploy/check-systemd":  {"USER_ID=1000"},
 	} {
 		t.Run(filepath.Base(script), func(t *testing.T) {
 			if _, err := run(t, script, "", nil, lack); err != nil {

@@ -29,7 +29,7 @@ func TestTheInstallPage(t *testing.T) {
 	for _, match := range regexp.MustCompile("(?ms)^<!-- ([^\n]*) -->\n```sh\n(.*?)^```$").FindAllStringSubmatch(page, -1) {
 		if strings.Contains(match[1], t.Name()) {
 			blocks = append(blocks, match[2])
-		} else if !regexp.MustCompile(`^run$|TestGoGetFromAClone|check-packages|sdk/check|needs (Docker|Kubernetes|systemd)`).MatchString(match[1]) {
+		} else if !regexp.MustCompile(`^run$|TestGoGetFromAClone|check-packages|check-systemd|sdk/check|needs (Docker|Kubernetes)`).MatchString(match[1]) {
 			t.Errorf("no test runs this block:\n%s", match[2])
 		}
 	}
