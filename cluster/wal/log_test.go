@@ -478,6 +478,21 @@ func TestGetLog_DetectsCorruptOlderSegment(t *testing.T) {
 	}
 }
 
+// An operator may empty files named *.log to free a disk.
+func TestGetLog_DetectsEmptiedOlderSegment(t *testing.T) {
+	dir, list := filled(t)
+	log, err := Open(dir, list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	edit(t, dir, 5, func(data []byte, _ int) []byte { return data[:0] })
+	var entry raft.Log
+	if err := log.GetLog(5, &entry); err == nil || !strings.Contains(err.Error(), "is corrupt") {
+		t.Errorf("got %v, want an error that the segment is corrupt", err)
+	}
+}
+
 // TestLog_RejectsWritesAfterFailure, and finds all that was acknowledged.
 func TestLog_RejectsWritesAfterFailure(t *testing.T) {
 	dir, list := filled(t)

@@ -125,7 +125,7 @@ type contents struct {
 func read(file []byte, first uint64, seed uint32, most uint64) contents {
 	c := contents{offsets: []uint32{headerBytes}, lastWrite: headerBytes}
 	var log raft.Log
-	for at := headerBytes; uint64(len(c.offsets)) <= most; {
+	for at := headerBytes; at <= len(file) && uint64(len(c.offsets)) <= most; {
 		length, writeBegan := decode(file[at:], first+uint64(len(c.offsets))-1, seed, &log)
 		if length == 0 {
 			break
