@@ -7,6 +7,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -174,6 +175,40 @@ func TestDiskFailure_FailedTruncationStopsAcknowledgments(t *testing.T) {
 		}
 		c.stop(id)
 		c.register("again")
+	})
+}
+
+// Raft never responds to a request for a snapshot whose compaction was halted.
+func TestDiskFailure_CloseDoesNotWaitForCompaction(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, store := failing(t, 1)
+		n := c.leader()
+		for i := range 5 {
+			mustRegister(t, n, fmt.Sprint("before", i))
+		}
+		writing, failed := make(chan struct{}), make(chan struct{})
+		n.config.Storage.snapshots.Failpoint = func(string) {
+			select {
+			case writing <- struct{}{}:
+				<-failed
+			case <-failed:
+			}
+		}
+		n.replica.growth.add(1 << 40)
+		<-writing
+		store("n1").fail("append")
+		if _, err := n.RegisterProcess(short(t), registration("during")); err == nil {
+			t.Fatal("a write has succeeded on a disk that fails")
+		}
+		mustBeFatal(c, "append to the log store failed")
+		close(failed)
+		synctest.Wait()
+
+		began := time.Now()
+		c.stop("n1")
+		if took := time.Since(began); took > time.Minute {
+			t.Errorf("closing the node took %v", took)
+		}
 	})
 }
 

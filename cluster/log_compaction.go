@@ -115,13 +115,40 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 	return n.snapshots.take(ctx)
 }
 
+// take waits for a snapshot until ctx is done, the node closes, or an hour has passed.
 func (s *snapshotter) take(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
+	defer cancel()
+	// After a disk failure, Raft's goroutine for snapshots can exit without responding.
+	stop := context.AfterFunc(s.living, cancel)
+	defer stop()
+	failed := func(err error) error {
+		return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", s.config.ID, err)
+	}
 	select {
 	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
 	case <-ctx.Done():
-		return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", s.config.ID, ctx.Err())
+		return failed(ctx.Err())
 	}
+	done := make(chan error, 1)
+	go func() {
+		// The turn outlasts a caller that gives up, so that requests do not pile up behind a hung disk.
+		defer func() { <-s.turn }()
+		done <- s.request()
+	}()
+	select {
+	case err := <-done:
+		if err != nil {
+			return failed(err)
+		}
+		return nil
+	case <-ctx.Done():
+		return failed(ctx.Err())
+	}
+}
+
+// request has Raft take a snapshot. It blocks without a limit, even before Raft accepts the request.
+func (s *snapshotter) request() error {
 	// Raft would write the same state again, and fail if it did so within the same millisecond,
 	// because a snapshot is named after its last entry and the time.
 	if kept, err := s.config.Storage.snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == s.replica.applied.Load() {
@@ -129,11 +156,11 @@ func (s *snapshotter) take(ctx context.Context) error {
 	}
 	s.taking.Add(1)
 	defer s.taking.Add(-1)
-	err := await(ctx, s.raft.Snapshot(), time.Hour)
-	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	err := s.raft.Snapshot().Error()
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
-	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", s.config.ID, err)
+	return err
 }
 
 // removable limits a compaction that Raft has chosen, and returns the last entry to remove.

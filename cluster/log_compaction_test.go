@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -113,6 +114,32 @@ func TestCompaction_IdleFollowerDoesNotRewriteSnapshot(t *testing.T) {
 			mustRegister(t, leader, fmt.Sprint("q", i))
 		}
 		c.eventually("a snapshot of new entries is written", func() bool { return snapshots.Newest() != got })
+	})
+}
+
+// Raft takes a request only between two snapshots, so the second call here cannot even be submitted.
+func TestTakeSnapshot_KeepsItsDeadlineWhileTheDiskHangs(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, nil)
+		n := c.leader()
+		mustRegister(t, n, "p")
+		repaired := make(chan struct{})
+		time.AfterFunc(10*time.Second, func() { close(repaired) })
+		n.config.Storage.snapshots.Failpoint = func(string) { <-repaired }
+		for _, id := range []string{"first", "second"} {
+			mustRegister(t, n, id)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			began := time.Now()
+			err := n.TakeSnapshot(ctx)
+			cancel()
+			if took := time.Since(began); err == nil || took != time.Second {
+				t.Errorf("the %s call returned %v after %v, want an error after 1s", id, err, took)
+			}
+		}
+		<-repaired
+		if err := n.TakeSnapshot(t.Context()); err != nil {
+			t.Errorf("after the repair: %v", err)
+		}
 	})
 }
 
