@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -197,12 +198,21 @@ func (s *simulation) testConsensus(ctx context.Context, clients *sync.WaitGroup)
 	checkLocks()
 }
 
-// reportProgress also saves what a report needs after a panic.
+// overrunLimit is far more than the last fault and the final checks can take.
+const overrunLimit = time.Hour
+
+// reportProgress also saves what a report needs after a panic, and ends a run that is stuck.
 func (s *simulation) reportProgress() {
 	for retry.Sleep(s.ctx, 10*time.Second) {
 		s.trace.printHash()
 		_ = s.recorder.Flush() // Close returns the error too
-		s.Progress(time.Since(s.trace.began))
+		elapsed := time.Since(s.trace.began)
+		s.Progress(elapsed)
+		// A call that ignores its deadline blocks the run, while the nodes' timers keep the clock going.
+		if elapsed > s.Duration+overrunLimit {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("the run is stuck: it should have ended %v ago", overrunLimit))
+		}
 	}
 }
 
