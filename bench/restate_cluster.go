@@ -77,7 +77,7 @@ networking.disable-compression = true
 func restateBinary() (string, error) {
 	binary, err := exec.LookPath("restate-server")
 	if err != nil {
-		return "", fmt.Errorf("%w: run `npm install @restatedev/restate-server-linux-x64@1.7` (or -linux-arm64, -darwin-arm64), "+
+		return "", fmt.Errorf("%w: run `npm install @restatedev/restate-server-linux-x64@1.8` (or -linux-arm64, -darwin-arm64), "+
 			"and add that package's bin directory to PATH", errAbsent)
 	}
 	return binary, nil

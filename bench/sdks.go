@@ -66,7 +66,7 @@ peers for TypeScript are installed into peers/node_modules, unless that exists.`
 	flags.StringVar(&o.binary, "holdfast", "", "`path` of the binary for the nodes (default: built from the checkout)")
 	flags.StringVar(&o.baseline.python, "baseline-python", "", "`interpreter` for python-baseline, like --python")
 	flags.StringVar(&o.baseline.typescript, "baseline-typescript", "", "`directory` for typescript-baseline, like --typescript")
-	flags.StringVar(&o.python, "python", "", "Python `interpreter` that has ../sdk/python and peers/requirements.txt installed")
+	flags.StringVar(&o.python, "python", "", "Python `interpreter` that has ../sdk/python and the selected peer installed")
 	flags.StringVar(&o.typescript, "typescript", "", "`directory` of the TypeScript SDK, in which npm ci has run")
 	flags.IntVar(&o.dbosPool, "dbos-pool", 0, "`number` of DBOS's connections to PostgreSQL (default 4 in Python, 10 in TypeScript, and 20 with standbys or --sync-delay)")
 	flags.DurationVar(&o.dbosPolling, "dbos-polling", 0, "polling `interval` of DBOS's queue (default 1ms, and 5ms with 100 handlers or more)")

@@ -25,7 +25,9 @@ func (o *sdkPaths) holdfastApplication(ctx context.Context, work string, l langu
 // peerApplication prepares the application for dbos or bullmq.
 func (o *sdkPaths) peerApplication(ctx context.Context, work string, l language, peer string) (interpreter, script string, err error) {
 	if l == inPython {
-		interpreter, err = o.pythonWith(ctx, work, peer, "-r", "peers/requirements.txt")
+		// DBOS and BullMQ require different versions of croniter, so they cannot share an environment.
+		requirements := map[string]string{"dbos": "sdks/requirements.txt", "bullmq": "peers/requirements.txt"}
+		interpreter, err = o.pythonWith(ctx, work, peer, "-r", requirements[peer])
 		return interpreter, "sdks/with_" + peer + ".py", err
 	}
 	if _, err := os.Stat("peers/node_modules"); err != nil {
@@ -46,7 +48,7 @@ func (o *sdkPaths) pythonWith(ctx context.Context, work, module string, install 
 		}
 		return o.python, nil
 	}
-	venv := filepath.Join(work, "venv")
+	venv := filepath.Join(work, "venv-"+module)
 	if err := runTool(ctx, ".", "python3", "-m", "venv", venv); err != nil {
 		return "", fmt.Errorf("install Python 3.15 or later with its module venv, or pass --python: %w", err)
 	}
