@@ -154,7 +154,7 @@ func (s *handshaker) awaitCluster() {
 				told, toldAt = next.reason, time.Now()
 			}
 		}
-		if errors.Is(err, raft.ErrRaftShutdown) { // the node was closed meanwhile
+		if s.living.Err() != nil { // the node was closed meanwhile
 			return
 		} else if err != nil {
 			s.alarms.fatal(fmt.Errorf("bootstrap or join cluster: %w", err))
@@ -177,7 +177,8 @@ func (s *handshaker) join(clusterSecret string, founding *Founding) error {
 		if founding == nil {
 			return nil
 		}
-		if err := s.raft.BootstrapCluster(founding.configuration()).Error(); err != nil {
+		// Raft never responds if the disk fails meanwhile.
+		if err := await(s.living, s.raft.BootstrapCluster(founding.configuration()), time.Hour); err != nil {
 			return err
 		}
 		failpoint("form.begun")

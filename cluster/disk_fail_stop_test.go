@@ -203,13 +203,41 @@ func TestDiskFailure_CloseDoesNotWaitForCompaction(t *testing.T) {
 		mustBeFatal(c, "append to the log store failed")
 		close(failed)
 		synctest.Wait()
-
-		began := time.Now()
-		c.stop("n1")
-		if took := time.Since(began); took > time.Minute {
-			t.Errorf("closing the node took %v", took)
-		}
+		mustStopAtOnce(c, "n1")
 	})
+}
+
+func TestDiskFailure_CloseDoesNotWaitForBootstrap(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 0, func(config *Config) {
+			// Raft writes its term once when it starts, and again when it bootstraps.
+			terms := 0
+			broken := &failingStore{store: config.Storage.store, fails: func(kind string) bool {
+				if kind == term {
+					terms++
+				}
+				return terms > 1
+			}}
+			config.Storage.store, config.Storage.LogStore = broken, broken
+		})
+		c.start("n1", []Peer{{ID: "n1", Addr: "mem-n1"}})
+		mustBeFatal(c, "write of the term or the vote failed")
+		mustStopAtOnce(c, "n1")
+	})
+}
+
+func mustStopAtOnce(c *testCluster, id string) {
+	c.t.Helper()
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		c.stop(id)
+	}()
+	select {
+	case <-stopped:
+	case <-time.After(patience):
+		c.t.Fatalf("%s is still closing after %v", id, patience)
+	}
 }
 
 func TestDiskFailure_UnwritableTermPreventsStart(t *testing.T) {

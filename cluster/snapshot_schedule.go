@@ -45,7 +45,7 @@ func (s *snapshotter) watchLogSize() {
 				look = time.Time{} // ask again at the next tick
 			}
 		}
-		if err != nil {
+		if err != nil && s.living.Err() == nil {
 			s.logger.Warn("failed to take snapshot", "error", err)
 			failed = time.Now()
 		}

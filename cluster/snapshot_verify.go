@@ -97,7 +97,9 @@ func (s *snapshotter) replaceSnapshot(ctx context.Context, index uint64) {
 			return
 		}
 		if err := s.take(ctx); err != nil {
-			s.logger.Error("failed to replace unreadable snapshot; will retry", "error", err)
+			if s.living.Err() == nil {
+				s.logger.Error("failed to replace unreadable snapshot; will retry", "error", err)
+			}
 			return
 		}
 		if taken := store.Newest(); taken != before {
