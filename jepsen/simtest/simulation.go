@@ -131,10 +131,12 @@ func Run(options Options, host Host) (Result, error) {
 	simhook.Hostname = func() (string, error) { return "simulation", nil }
 	s.setSleeps(sleeps{})
 
+	stuck := time.AfterFunc(s.Duration+overrunLimit, reportStuckRun)
 	// abort exits this goroutine.
 	var main sync.WaitGroup
 	main.Go(s.run)
 	main.Wait()
+	stuck.Stop()
 	// Let the timeouts of abandoned calls expire.
 	time.Sleep(5 * time.Minute)
 	if trace.failed.Load() {
@@ -201,18 +203,19 @@ func (s *simulation) testConsensus(ctx context.Context, clients *sync.WaitGroup)
 // overrunLimit is far more than the last fault and the final checks can take.
 const overrunLimit = time.Hour
 
-// reportProgress also saves what a report needs after a panic, and ends a run that is stuck.
+// reportStuckRun panics with all stacks. A call that ignores its deadline can block a run for ever,
+// while the nodes' timers keep the clock going.
+func reportStuckRun() {
+	debug.SetTraceback("all")
+	panic(fmt.Sprintf("the run is stuck: it should have ended %v ago", overrunLimit))
+}
+
+// reportProgress also saves what a report needs after a panic.
 func (s *simulation) reportProgress() {
 	for retry.Sleep(s.ctx, 10*time.Second) {
 		s.trace.printHash()
 		_ = s.recorder.Flush() // Close returns the error too
-		elapsed := time.Since(s.trace.began)
-		s.Progress(elapsed)
-		// A call that ignores its deadline blocks the run, while the nodes' timers keep the clock going.
-		if elapsed > s.Duration+overrunLimit {
-			debug.SetTraceback("all")
-			panic(fmt.Sprintf("the run is stuck: it should have ended %v ago", overrunLimit))
-		}
+		s.Progress(time.Since(s.trace.began))
 	}
 }
 
