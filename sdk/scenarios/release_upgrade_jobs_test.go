@@ -81,6 +81,11 @@ func (l *jobLoad) runJob() error {
 	if !registry.EqualJSON(result, registry.JSON(upgradeResult)) {
 		return fmt.Errorf("%s has the result %s", j.id, result)
 	}
+	record, err := l.client.GetProcess(ctx, j.id)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", j.id, err)
+	}
+	j.hadNoTrouble(record)
 	j.had(upgradeEffects)
 	return nil
 }

@@ -139,6 +139,9 @@ func (u *upgrade) awaitProgress(event string) {
 	for _, load := range u.loads {
 		load.awaitProgress(event)
 	}
+	if u.leaseHold.hasExited() {
+		u.t.Fatalf("lease hold has exited after %s: %v", event, u.leaseHold.exitErr)
+	}
 	before := u.store.state()
 	nodetest.Eventually(u.t, "every contender has held the lock after "+event, func() error {
 		now := u.store.state()
