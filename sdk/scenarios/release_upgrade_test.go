@@ -5,11 +5,13 @@ package scenarios
 import (
 	"flag"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -95,19 +97,34 @@ func (u *upgrade) restartNodes(phase string, format uint32, binary string, flags
 	check(t, err)
 	nodes := u.cluster.Nodes()
 	for _, n := range slices.Concat(nodes[leader+1:], nodes[:leader+1]) {
+		u.takeSnapshot(n)
 		for _, load := range u.loads {
 			load.suspendOne()
 		}
 		check(t, n.Stop())
 		n.Use(binary, flags...)
+		began := time.Now()
 		check(t, n.Start())
-		check(t, n.AwaitReady(t.Context()))
+		if err := n.AwaitReady(t.Context()); err != nil {
+			log, _ := os.ReadFile(n.LogPath()) // only adds to the error
+			t.Fatalf("the %s has failed: %v\n%s", phase, err, log)
+		}
+		t.Logf("%s: %s was ready after %v", phase, n.ID, time.Since(began).Round(time.Millisecond))
 		time.Sleep(*upgradePause)
 		u.awaitProgress(fmt.Sprintf("the %s of %s", phase, n.ID))
 	}
 	u.awaitFormat(format)
 	u.verifyReplicas()
 	u.awaitProgress("the " + phase)
+}
+
+// takeSnapshot makes the next binary open a snapshot of this one, besides its log. It also keeps the
+// restart short: a node would otherwise replay all jobs since the start, on cores that the load fills.
+func (u *upgrade) takeSnapshot(n *localcluster.Node) {
+	c, err := client.Dial([]string{n.Addr})
+	check(u.t, err)
+	defer c.Close()
+	check(u.t, c.TakeSnapshot(u.t.Context()))
 }
 
 func (u *upgrade) awaitFormat(format uint32) {
