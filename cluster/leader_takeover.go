@@ -84,7 +84,10 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 	records := &recorder{env: n.env, replica: n.replica, rollback: n.rollback, handshakes: n.handshakes, propose: n.proposeEntry, statusOf: n.statusOf}
 	n.background.Go(func() { records.run(ctx) })
 	begun()
-	p := &proposer{env: n.env, raft: n.raft, replica: n.replica, quota: n.quota, notices: n.notices, notLeader: n.leader.notLeader, leadership: r, refusing: stopwatch{step: 2 * tickInterval}}
+	p := &proposer{
+		env: n.env, raft: n.raft, replica: n.replica, quota: n.quota, notices: n.notices, notLeader: n.leader.notLeader,
+		leadership: r, raftEnded: n.raftEnded, refusing: stopwatch{step: 2 * tickInterval},
+	}
 	p.run()
 }
 

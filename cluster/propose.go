@@ -137,9 +137,6 @@ func (n *Node) await(ctx context.Context, p *proposal) (outcome, error) {
 			out.result.Refusal = rules.ErrSignInLost()
 		}
 		return out, nil
-	case <-n.raftEnded: // Raft never completes the futures of its last entries
-		return outcome{}, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-			"node %s stopped during the write: it may or may not take effect", n.config.ID)
 	case <-ctx.Done():
 	}
 	if p.giveUp() {

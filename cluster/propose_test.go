@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"testing"
 
@@ -42,22 +41,5 @@ func TestPropose_WaitingClaimSharesEntryWithRegistration(t *testing.T) {
 			}
 			return applied() == before+1
 		})
-	})
-}
-
-// While Raft shuts down, it can drop a committed entry without completing that entry's future.
-func TestClose_EndsAWriteThatRaftHasDropped(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, nil)
-		n := c.leader()
-		dropped := &proposal{done: make(chan outcome, 1)}
-		dropped.take()
-		c.stop("n1")
-
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		defer cancel()
-		if _, err := n.await(ctx, dropped); registry.CodeOf(err) != registry.CodeOutcomeUnknown || ctx.Err() != nil {
-			t.Errorf("got %v, want an unknown outcome before the deadline", err)
-		}
 	})
 }

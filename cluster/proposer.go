@@ -182,6 +182,7 @@ type proposer struct {
 	notices    *raftfix.CommitNotifier
 	notLeader  func() *registry.Error
 	leadership *leadership
+	raftEnded  <-chan struct{}
 	// refusing measures how long Raft has been rejecting proposals because of a leadership
 	// transfer.
 	refusing stopwatch
@@ -366,7 +367,7 @@ func (p *proposer) propose() bool {
 	stamp := p.leadership.clock.stampMs()
 	entry := fsm.AppendEntry(nil, p.leadership.term, stamp, len(p.batch), p.commands)
 	begin := time.Now()
-	future := p.raft.Apply(entry, enqueueWait)
+	future := p.apply(entry)
 	result, err := entryResult(future, p.notLeader)
 	p.metrics.batchCommands.Observe(float64(len(p.batch)))
 	p.metrics.batchBytes.Observe(float64(len(entry)))
@@ -401,6 +402,28 @@ func (p *proposer) propose() bool {
 	clear(p.batch)
 	return err == nil
 }
+
+// apply returns the entry's future once that is complete. Raft never completes the futures of the
+// entries that it drops when it shuts down, so their callers would wait until their deadlines.
+func (p *proposer) apply(entry []byte) raft.ApplyFuture {
+	future := p.raft.Apply(entry, enqueueWait)
+	completed := make(chan struct{})
+	go func() {
+		_ = future.Error()
+		close(completed)
+	}()
+	select {
+	case <-completed:
+		return future
+	case <-p.raftEnded:
+		return droppedEntry{future}
+	}
+}
+
+// droppedEntry is the future of an entry that may or may not have been committed.
+type droppedEntry struct{ raft.ApplyFuture }
+
+func (droppedEntry) Error() error { return raft.ErrRaftShutdown }
 
 // watchTransfer stops the node if Raft keeps rejecting proposals because of a leadership transfer
 // that has finished. Only a restart fixes that (hashicorp/raft issue 696).
