@@ -241,11 +241,23 @@ func (s *handshaker) bootstrap() error {
 		return nil
 	}
 	storage := s.config.Storage
-	err := raft.BootstrapCluster(s.config.raftConfig(), storage.LogStore, storage.store, storage.snapshots, s.config.Transport, founding.configuration())
+	err := raft.BootstrapCluster(s.config.raftConfig(), storage.LogStore, withoutFirstTerm{storage.store}, storage.snapshots, s.config.Transport, founding.configuration())
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return nil // already bootstrapped
 	}
 	return err
+}
+
+// withoutFirstTerm hides term 1, in which no election takes place. A bootstrap writes that term before
+// the first entry, and Raft would take the term alone as proof that the bootstrap was completed.
+type withoutFirstTerm struct{ raft.StableStore }
+
+func (s withoutFirstTerm) GetUint64(key []byte) (uint64, error) {
+	value, err := s.StableStore.GetUint64(key)
+	if string(key) == "CurrentTerm" && value == 1 {
+		return 0, err
+	}
+	return value, err
 }
 
 // leavesOut returns the peers excluded by a `cluster init` in progress on this node.

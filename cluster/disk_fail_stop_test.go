@@ -7,7 +7,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -202,7 +201,7 @@ func TestDiskFailure_CloseDoesNotWaitForCompaction(t *testing.T) {
 		}
 		mustBeFatal(c, "append to the log store failed")
 		close(failed)
-		synctest.Wait()
+		c.eventually("the snapshot is written", func() bool { return n.config.Storage.snapshots.Newest() != "" })
 		mustStopAtOnce(c, "n1")
 	})
 }
@@ -223,6 +222,24 @@ func TestDiskFailure_CloseDoesNotWaitForBootstrap(t *testing.T) {
 		c.start("n1", []Peer{{ID: "n1", Addr: "mem-n1"}})
 		mustBeFatal(c, "write of the term or the vote failed")
 		mustStopAtOnce(c, "n1")
+	})
+}
+
+func TestDiskFailure_RestartCompletesTheBootstrap(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newTestCluster(t, 0, func(config *Config) {
+			broken := &failingStore{store: config.Storage.store}
+			broken.fail("append")
+			config.Storage.store, config.Storage.LogStore = broken, broken
+		})
+		founders := []Peer{{ID: "n1", Addr: "mem-n1"}}
+		c.start("n1", founders)
+		mustBeFatal(c, "append to the log store failed")
+		mustStopAtOnce(c, "n1")
+
+		c.change = nil
+		c.start("n1", founders)
+		c.register("p")
 	})
 }
 

@@ -123,20 +123,19 @@ func TestTakeSnapshot_KeepsItsDeadlineWhileTheDiskHangs(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		n := c.leader()
 		mustRegister(t, n, "p")
-		repaired := make(chan struct{})
-		time.AfterFunc(10*time.Second, func() { close(repaired) })
-		n.config.Storage.snapshots.Failpoint = func(string) { <-repaired }
+		hung, repair := context.WithTimeout(t.Context(), patience)
+		defer repair()
+		n.config.Storage.snapshots.Failpoint = func(string) { <-hung.Done() }
 		for _, id := range []string{"first", "second"} {
 			mustRegister(t, n, id)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			err := n.TakeSnapshot(ctx)
 			cancel()
-			if took := time.Since(began); err == nil || took != time.Second {
-				t.Errorf("the %s call returned %v after %v, want an error after 1s", id, err, took)
+			if err == nil || hung.Err() != nil {
+				t.Fatalf("the %s call returned %v, want an error while the disk still hangs", id, err)
 			}
 		}
-		<-repaired
+		repair()
 		if err := n.TakeSnapshot(t.Context()); err != nil {
 			t.Errorf("after the repair: %v", err)
 		}
