@@ -74,6 +74,8 @@ type logStore struct {
 	process *process
 	// maxDelay is the most that an append takes beyond syncTime, in nanoseconds.
 	maxDelay atomic.Int64
+	// delayedUntil is when the delay of the latest append ends, in Unix nanoseconds.
+	delayedUntil atomic.Int64
 
 	mu sync.Mutex
 	// faults are nested around each append.
@@ -89,7 +91,9 @@ func (l *logStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Lo
 // StoreLogs implements [raft.LogStore].
 func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	write := func() error {
-		time.Sleep(syncTime + time.Duration(rand.Int64N(1+l.maxDelay.Load())))
+		delay := syncTime + time.Duration(rand.Int64N(1+l.maxDelay.Load()))
+		l.delayedUntil.Store(time.Now().Add(delay).UnixNano())
+		time.Sleep(delay)
 		return l.process.write(logAppend, func() error { return l.append(logs) })
 	}
 	l.mu.Lock()

@@ -226,10 +226,11 @@ func (s *simulation) stop(m *member) {
 		return
 	}
 	p, closed := m.process, make(chan error, 1)
+	began := time.Now()
 	s.background.Go(func() { closed <- p.Close(context.Background()) })
 	select {
 	case err := <-closed:
-		if err != nil && !p.mayExit.Load() {
+		if err != nil && !p.mayExit.Load() && !p.reportsSlowAppend(err, began) {
 			s.violated("%s does not shut down: %v", m.id, err)
 		}
 	case <-p.endpoint.Killed(): // by a fault of its disk
@@ -239,6 +240,15 @@ func (s *simulation) stop(m *member) {
 		}
 	}
 	s.crash(m)
+}
+
+// raftStopLimit is how long a stopping node waits for an append before it reports a hung log store.
+const raftStopLimit = 3 * time.Second
+
+// reportsSlowAppend reports whether a shutdown has rightly failed, because a slow disk has outlasted its wait.
+func (p *process) reportsSlowAppend(err error, began time.Time) bool {
+	delayedUntil := time.Unix(0, p.log.delayedUntil.Load())
+	return strings.Contains(err.Error(), "its log store is hung") && delayedUntil.Sub(began) >= raftStopLimit
 }
 
 // shutdownLimit is how long a service manager waits before it kills a node.
