@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createHttpServer, type RequestListener } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
@@ -98,6 +98,41 @@ test("a client certificate authenticates clients and workers", async () => {
   await roundTrip(connect(identity("mail")), "mtls");
 });
 
+test("a client keeps its connection until its TLS files change", async (t) => {
+  const keys = { cert: readFileSync(file("certs/n1.pem")), key: readFileSync(file("certs/n1-key.pem")) };
+  const server = createHttpsServer({ ...keys, ca: readFileSync(ca), requestCert: true }, (_, response) => {
+    response.writeHead(404).end(JSON.stringify({ code: "NotFound", definite: true }));
+  });
+  const callers: unknown[] = [];
+  server.on("secureConnection", (socket) => callers.push(socket.getPeerCertificate().subject.CN));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+
+  const install = (name: string) => {
+    copyFileSync(file(`certs/${name}.pem`), file("certs/current.pem"));
+    copyFileSync(file(`certs/${name}-key.pem`), file("certs/current-key.pem"));
+  };
+  install("mail");
+  const nodes = [`https://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const app = connect(identity("current"), { nodes });
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const callAfterReload = async () => {
+    now += 2000;
+    await assert.rejects(app.get("any"), { code: "NotFound" });
+    await new Promise(setImmediate); // the agent returns the connection to its pool
+  };
+
+  await callAfterReload();
+  await callAfterReload();
+  assert.deepEqual(callers, ["mail"]);
+
+  install("operator");
+  await callAfterReload();
+  await callAfterReload();
+  assert.deepEqual(callers, ["mail", "operator"]);
+});
+
 test("a node with a certificate from another CA is not trusted", async () => {
   const app = connect({ HOLDFAST_TLS_CA: file("other/ca.pem") }, { retryForMs: 0 });
   await assert.rejects(app.get("any"), /certificate/);
@@ -186,6 +221,18 @@ for (const when of ["before", "after"]) {
     assert.equal(await job.result((await job.submit(null)).id), "trusted");
   });
 }
+
+test("a client with only a certificate trusts the default CA certificates that are set later", async (t) => {
+  const initial = tls.getCACertificates();
+  t.after(() => tls.setDefaultCACertificates(initial));
+  const app = connect({ ...identity("mail"), HOLDFAST_TLS_CA: "" }, { retryForMs: 0 });
+  await assert.rejects(app.get("missing"), /certificate/);
+
+  tls.setDefaultCACertificates([readFileSync(ca, "utf8")]);
+  const afterReload = performance.now() + 2000;
+  t.mock.method(performance, "now", () => afterReload);
+  await assert.rejects(app.get("missing"), { code: "NotFound" });
+});
 
 test("a token file is read again", async () => {
   writeFileSync(file("token"), `${await createToken("old", "old")}\n`);

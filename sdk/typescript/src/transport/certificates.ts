@@ -1,6 +1,10 @@
+// The certificates that a client presents and trusts.
 // `tls.setDefaultCACertificates` affects only the thread that calls it, so a worker passes the list to its own.
-import tls from "node:tls";
-import type { Connection } from "./connection.js";
+import { readFileSync } from "node:fs";
+import tls, { type SecureContext } from "node:tls";
+import { isDeepStrictEqual } from "node:util";
+import type { Logger } from "../runtime/logger.js";
+import { type Connection, reloading, type Source } from "./connection.js";
 
 /** Node has both functions from 22.19 and 24.5. */
 const defaults = tls as {
@@ -9,6 +13,23 @@ const defaults = tls as {
 };
 
 const checkIntervalMs = 1000;
+
+/** Node pools connections by their context, so the context is replaced only when its certificates have changed. */
+export function tlsSource(connection: Connection, logger: Logger): Source<SecureContext> | undefined {
+  const paths = connection.tls;
+  if (!paths) return undefined;
+  const read = (path?: string) => (path === undefined ? undefined : readFileSync(path));
+  let loaded: { inputs: unknown; context: SecureContext } | undefined;
+  const load = () => {
+    const files = { ca: read(paths.ca), cert: read(paths.cert), key: read(paths.key) };
+    const inputs = [files, defaultCertificates(connection)];
+    if (!loaded || !isDeepStrictEqual(inputs, loaded.inputs)) {
+      loaded = { inputs, context: tls.createSecureContext(files) };
+    }
+    return loaded.context;
+  };
+  return reloading("TLS files", load, logger);
+}
 
 /** Returns the CA certificates that this thread trusts by default, if they matter and can have been changed. */
 export function defaultCertificates(connection: Connection): string[] | undefined {

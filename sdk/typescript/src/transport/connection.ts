@@ -1,6 +1,5 @@
 // Where the nodes are, and how to authenticate to them.
 import { readFileSync } from "node:fs";
-import { createSecureContext, type SecureContext } from "node:tls";
 import type { Logger } from "../runtime/logger.js";
 import { duration } from "../runtime/time.js";
 import { describe } from "../values/failure.js";
@@ -91,13 +90,6 @@ export function tokenSource({ token, tokenFile }: Connection, logger: Logger): S
   return () => checked;
 }
 
-export function tlsSource({ tls }: Connection, logger: Logger): Source<SecureContext> | undefined {
-  if (!tls) return undefined;
-  const read = (path?: string) => (path === undefined ? undefined : readFileSync(path));
-  const load = () => createSecureContext({ ca: read(tls.ca), cert: read(tls.cert), key: read(tls.key) });
-  return reloading("TLS files", load, logger);
-}
-
 /** A node would report a malformed token only as expired or revoked. The error never quotes the secret. */
 function checkToken(text: string): string {
   const token = text.trim();
@@ -106,7 +98,7 @@ function checkToken(text: string): string {
 }
 
 /** Loads a credential now, and by default again once a second, so that it can be rotated without a restart. */
-function reloading<T>(what: string, load: () => T, logger: Logger): Source<T> {
+export function reloading<T>(what: string, load: () => T, logger: Logger): Source<T> {
   let value = load();
   let loadedAt = performance.now();
   return (maxAgeMs = 1000) => {
