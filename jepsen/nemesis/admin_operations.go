@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -143,9 +144,18 @@ func (w *World) insist(ctx context.Context, change func() error, what string) er
 		if err == nil {
 			return nil
 		}
-		if mayFail(err) != nil || ctx.Err() != nil {
+		transient := mayFail(err) == nil || isVoterUnreachable(err)
+		if !transient || ctx.Err() != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 		pass(ctx, 100*time.Millisecond)
 	}
+}
+
+// isVoterUnreachable reports whether the leader has refused a change because a voter did not report
+// its health. That can outlast a fault: after a voter has moved, the leader's calls go to the silent
+// former address until the keepalive closes their connection, which takes up to 13 s.
+func isVoterUnreachable(err error) bool {
+	refusal, ok := errors.AsType[*registry.Error](err)
+	return ok && refusal.Fields.Field == "id" && strings.Contains(refusal.Error(), " is unreachable")
 }
