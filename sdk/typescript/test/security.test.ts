@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer as createHttpServer, type RequestListener } from "node:http";
+import { type ClientRequest, createServer as createHttpServer, type RequestListener } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
-import { type AddressInfo, createServer } from "node:net";
+import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test, type TestContext } from "node:test";
@@ -131,6 +132,44 @@ test("a client keeps its connection until its TLS files change", async (t) => {
   await callAfterReload();
   await callAfterReload();
   assert.deepEqual(callers, ["mail", "operator"]);
+});
+
+test("an idle TLS connection is closed before the node would close it", async (t) => {
+  let socket: Socket | null | undefined;
+  const noteSocket = (message: unknown) => (socket = (message as { request: ClientRequest }).request.socket);
+  subscribe("http.client.response.finish", noteSocket);
+  t.after(() => unsubscribe("http.client.response.finish", noteSocket));
+  await assert.rejects(connect(identity("mail")).get("missing"), { code: "NotFound" });
+  await new Promise(setImmediate); // the agent returns the connection to its pool
+
+  assert.equal(socket?.timeout, 30_000);
+  // The timers of sockets cannot be mocked.
+  socket.emit("timeout");
+  assert.ok(socket.destroyed);
+});
+
+test("a lock with a rejected token closes the connections of its probes", async (t) => {
+  const keys = { cert: readFileSync(file("certs/n1.pem")), key: readFileSync(file("certs/n1-key.pem")) };
+  const server = createHttpsServer(keys, (_, response) => {
+    response.writeHead(401).end(JSON.stringify({ code: "Unauthenticated", definite: true }));
+  });
+  server.keepAliveTimeout = 0;
+  const sockets: Socket[] = [];
+  server.on("secureConnection", (socket) => sockets.push(socket));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const nodes = [`https://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const app = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: "expired" }, { nodes });
+
+  await assert.rejects(
+    app.withLock("any", {}, () => null),
+    { code: "Unauthenticated" },
+  );
+  const [own, ...probes] = sockets;
+  assert.ok(probes.length > 0);
+  await eventually(() => probes.every((socket) => socket.closed));
+  // The idle timeout would have closed the older connection first.
+  assert.equal(own?.closed, false);
 });
 
 test("a node with a certificate from another CA is not trusted", async () => {

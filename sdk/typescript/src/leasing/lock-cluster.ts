@@ -60,13 +60,17 @@ export class LockCluster {
   /** Finds out which addresses lead to another cluster, and reports whether the call may succeed elsewhere. */
   async #reconnect(failed: Transport, error: HoldfastError): Promise<boolean> {
     const { nodes, cluster } = failed.connection;
-    const probe = (node: string) =>
-      this.#connect({ nodes: [node], cluster })
-        .send("DurabilityTier", {}, probeTimeoutMs)
-        .then(
-          () => "OK",
-          (cause: unknown) => (cause as HoldfastError).code,
-        );
+    const probe = async (node: string) => {
+      const transport = this.#connect({ nodes: [node], cluster });
+      try {
+        await transport.send("DurabilityTier", {}, probeTimeoutMs);
+        return "OK";
+      } catch (cause) {
+        return (cause as HoldfastError).code;
+      } finally {
+        transport.close();
+      }
+    };
     const codes = await Promise.all(nodes.map(probe));
     if (failed !== this.#transport) return true;
     if (error.code !== "OtherCluster" && !codes.includes("OtherCluster")) return false;

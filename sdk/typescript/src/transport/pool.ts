@@ -16,6 +16,8 @@ import { hasProxy, isNativeFetch, isNativeHttp } from "./native-fetch.js";
 const reconnectIntervalMs = 1000;
 /** As in fetch: an idle connection is closed before a server or proxy would close it under a new request. */
 const idleTimeoutMs = 4000;
+/** Without resumption, a handshake is too expensive to repeat after a short pause. A node waits for a minute. */
+const tlsIdleTimeoutMs = 30_000;
 /** Some firewalls reject a request without a user agent, and a proxy may compress unless it is told not to. */
 const agentHeaders = { "user-agent": "node", "accept-encoding": "identity" };
 
@@ -89,10 +91,10 @@ export class Pool {
     const scheme = url.startsWith("https:") ? https : http;
     let agent = this.#agents.get(scheme);
     if (!agent) {
-      // A resumed TLS session would keep the identity of a certificate that has been replaced. Without
-      // resumption, handshakes are too expensive to repeat after every pause.
+      // A resumed TLS session would keep the identity of a certificate that has been replaced.
       agent = new scheme.Agent({ keepAlive: true, ...(secureContext && { maxCachedSessions: 0 }) });
-      if (!secureContext) agent.on("free", closeWhenIdle);
+      const timeoutMs = secureContext ? tlsIdleTimeoutMs : idleTimeoutMs;
+      agent.on("free", (socket: Socket) => closeWhenIdle(socket, timeoutMs));
       this.#agents.set(scheme, agent);
     }
     const lookup = lookupFor(dial.address, this.rotation);
@@ -158,8 +160,8 @@ function answerOf(header: unknown): AnswerInfo | undefined {
 }
 
 /** The agent's option `timeout` would start the timer in a handler, where it would count as the handler's own. */
-function closeWhenIdle(socket: Socket): void {
-  neutralContext.runInAsyncScope(() => socket.setTimeout(idleTimeoutMs));
+function closeWhenIdle(socket: Socket, timeoutMs: number): void {
+  neutralContext.runInAsyncScope(() => socket.setTimeout(timeoutMs));
 }
 
 /** node:stream/consumers would copy the bytes through a Blob. */

@@ -166,6 +166,11 @@ export class Transport {
     }
   }
 
+  /** Closes the current route's connections once they are idle. */
+  close(): void {
+    this.#failover.route.pool.close();
+  }
+
   /** Every release serves this call locally, and to every role. */
   #probe({ node, pool }: Route, dial: Dial, signal: AbortSignal): Promise<Reply> {
     const headers = this.#headers("DurabilityTier", "{}", this.#token?.());
