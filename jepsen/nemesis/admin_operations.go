@@ -137,14 +137,21 @@ func (w *World) remove(ctx context.Context, n *localcluster.Node) error {
 	return w.Cluster.Leave(n)
 }
 
+// unreachableLimit is how long the leader may call a voter unreachable although no fault is active.
+// After a voter has moved, the leader's calls go to the silent former address until the keepalive
+// closes their connection, which takes up to 13 s.
+const unreachableLimit = 15 * time.Second
+
 // insist retries a membership change until it succeeds.
 func (w *World) insist(ctx context.Context, change func() error, what string) error {
+	began := time.Now()
 	for {
 		err := change()
 		if err == nil {
 			return nil
 		}
-		transient := mayFail(err) == nil || isVoterUnreachable(err)
+		mayHaveMoved := w.moves > 0 && isVoterUnreachable(err) && time.Since(began) < unreachableLimit
+		transient := mayFail(err) == nil || mayHaveMoved
 		if !transient || ctx.Err() != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
@@ -153,8 +160,7 @@ func (w *World) insist(ctx context.Context, change func() error, what string) er
 }
 
 // isVoterUnreachable reports whether the leader has refused a change because a voter did not report
-// its health. That can outlast a fault: after a voter has moved, the leader's calls go to the silent
-// former address until the keepalive closes their connection, which takes up to 13 s.
+// its health.
 func isVoterUnreachable(err error) bool {
 	refusal, ok := errors.AsType[*registry.Error](err)
 	return ok && refusal.Fields.Field == "id" && strings.Contains(refusal.Error(), " is unreachable")
