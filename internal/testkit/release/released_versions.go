@@ -31,10 +31,11 @@ var (
 	V0_4 = Release{Version: "0.4.0", Commit: "07215e0a02f701d8002fb4a9143c5d6a7e223b86", Format: 4}
 	V0_5 = Release{Version: "0.5.0", Commit: "98fb452bd74953b947341ac0f8375ff6f254319f", Format: 5}
 	V0_6 = Release{Version: "0.6.0", Commit: "bb23d84af50e05d555c0ab5aa06f1b36e56b55f4", Format: 6}
+	V0_7 = Release{Version: "0.7.0", Commit: "f5dfff31f78a577f6f19c078491ac5fe9df92690", Format: 7}
 )
 
 // All returns every release, oldest first.
-func All() []Release { return []Release{V0_1, V0_2, V0_3, V0_4, V0_5, V0_6} }
+func All() []Release { return []Release{V0_1, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7} }
 
 // Newest returns the latest release, which is the default wherever only one is needed.
 func Newest() Release {
