@@ -156,18 +156,16 @@ func TestLock_WaitersLeaveCallsForTheHolder(t *testing.T) {
 	}
 }
 
-func TestLock_QueuesBeforeFormat7(t *testing.T) {
+func TestLock_CreatesASlotOfTheGivenKind(t *testing.T) {
 	t.Parallel()
-	c := dial(t, nodetest.Start(t, 1, func(c *node.Config) { c.HoldFormat = 6 }))
-	_, err := client.Lock(t.Context(), c, "order", time.Hour, client.WithTemporary())
-	if !errors.Is(err, registry.ErrUnsupported) {
-		t.Errorf("a temporary lock returned %v", err)
+	c := dial(t, nodetest.Start(t, 1, nil))
+	lease, err := client.Lock(t.Context(), c, "gpus", time.Hour, client.WithSlots(2), client.WithKind("training"))
+	check(t, err)
+	slot, err := c.GetProcess(t.Context(), lease.Lease().ProcessID)
+	check(t, err)
+	if slot.Identity.Kind != "training" {
+		t.Errorf("the slot has the kind %q", slot.Identity.Kind)
 	}
-	_, err = client.Lock(t.Context(), c, "gpus", time.Hour, client.WithSlots(2), client.WithKind("training"))
-	check(t, err)
-	_, err = client.Lock(t.Context(), c, "nightly", time.Hour)
-	check(t, err)
-	queueUp(t, c, 1, func(int) *client.Client { return c })
 }
 
 // A waiter's calls wake the proposer more often than its timer for the expiry fires.

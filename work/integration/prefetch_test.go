@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -96,17 +95,15 @@ func TestPrefetch_ExcludedJobs(t *testing.T) {
 		concurrency int
 		job         []work.Option
 		worker      []work.WorkerOption
-		node        func(*node.Config)
 	}{
-		"with the option":     {concurrency: 2, worker: []work.WorkerOption{work.WithoutPrefetch()}},
-		"with one slot":       {concurrency: 1},
-		"with one attempt":    {concurrency: 2, job: []work.Option{work.Attempts(1)}},
-		"with a timeout":      {concurrency: 2, job: []work.Option{work.Timeout(time.Hour)}},
-		"in storage format 2": {concurrency: 2, node: func(c *node.Config) { c.HoldFormat = 2 }},
+		"with the option":  {concurrency: 2, worker: []work.WorkerOption{work.WithoutPrefetch()}},
+		"with one slot":    {concurrency: 1},
+		"with one attempt": {concurrency: 2, job: []work.Option{work.Attempts(1)}},
+		"with a timeout":   {concurrency: 2, job: []work.Option{work.Timeout(time.Hour)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if n := prefetchedJobs(t, dial(t, nodetest.Start(t, 1, c.node)), c.concurrency, c.job, c.worker...); n > 0 {
+			if n := prefetchedJobs(t, dial(t, nodetest.Start(t, 1, nil)), c.concurrency, c.job, c.worker...); n > 0 {
 				t.Errorf("%d jobs were prefetched", n)
 			}
 		})

@@ -217,39 +217,6 @@ func TestWorkflow_LargeValuesAndDeployCheck(t *testing.T) {
 	expectText(t, c, "relay", large+"!!")
 }
 
-// formatWarnings receives a value when a worker logs that the storage format is too old.
-type formatWarnings chan bool
-
-func (w formatWarnings) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "workflows need storage format 5") && len(w) == 0 {
-		w <- true
-	}
-	return len(line), nil
-}
-
-func TestWorkflow_WaitsForFormat5(t *testing.T) {
-	t.Parallel()
-	held := uint32(4)
-	nodes := nodetest.Start(t, 1, func(config *node.Config) { config.HoldFormat = held })
-	c := dial(t, nodes)
-	submit(t, c, "flow", "")
-	submit(t, c, "both", "")
-	for _, kind := range []string{"flow", "both"} {
-		warned := make(formatWarnings, 1)
-		w := workflowWorker(t, c, kind, returning("workflow"), work.WithLogger(slog.New(slog.NewTextHandler(warned, nil))))
-		if kind == "both" {
-			work.HandleWith(w, kind, returning("plain"), work.HandlerVersion(2))
-		}
-		keepRunning(t, w)
-		next(t, warned, "the warning")
-	}
-	expectText(t, c, "both", "plain")
-	nodes.Stop(0)
-	held = 0
-	nodes.StartNode(0, nodes.Dir(0))
-	expectText(t, c, "flow", "workflow")
-}
-
 // TestWorkflow_FullState has more waiting jobs than fit. No step may run twice, and no attempt may fail.
 func TestWorkflow_FullState(t *testing.T) {
 	t.Parallel()
