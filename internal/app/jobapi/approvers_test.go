@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -54,16 +53,6 @@ func TestApprovers_NeedTLS(t *testing.T) {
 		}
 		a.call("EventsAfter", `{"process_id": %q}`, advice).at("events", 0).has(`{"payload": {"name": "charge"}}`)
 	}
-}
-
-func TestApprovers_AreRejectedInAHeldFormat(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 4 })
-	a.submit("j", "")
-	a.poll().advance(`"records": [%s]`, forFinance)
-	if job := a.get("j"); !strings.Contains(job.String(), "needs storage format 5") {
-		t.Errorf("the job is %s", job)
-	}
-	a.call("ListQuestions", `{}`).has(`{"questions": []}`)
 }
 
 func TestAnswerJob_ALateAnswerGoesToNoOtherQuestion(t *testing.T) {

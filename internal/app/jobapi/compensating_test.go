@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -34,16 +33,5 @@ func TestCompensatingChild_SurvivesAnEarlierCancelAPruneAndARestart(t *testing.T
 	a.poll().finish(`"result": 1`)
 	if counts := *a.record("j").Descendants; counts != (registry.TreeCounts{Completed: 1}) {
 		t.Errorf("the descendants are %+v", counts)
-	}
-}
-
-func TestCompensatingChild_IsACleanupChildInFormat3(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
-	a.submit("j", "")
-	a.poll().advance(spawnRefund)
-	children, err := a.registry.ListProcesses(t.Context(), registry.ProcessListFilter{CausedBy: "j"}, registry.PageRequest{})
-	check(t, err)
-	if len(children.Items) != 1 || !children.Items[0].Parent.Cleanup || children.Items[0].Parent.Compensating {
-		t.Errorf("the children are %+v", children.Items)
 	}
 }

@@ -1,10 +1,6 @@
 package jobapi_test
 
-import (
-	"testing"
-
-	"github.com/holdfast-registry/holdfast/internal/app/node"
-)
+import "testing"
 
 // receive takes the next signal "message", which must have the given value.
 func (x attempt) receive(value int) {
@@ -73,9 +69,4 @@ func TestSignalOrSubmitJob_PassesUnreadSignalsOn(t *testing.T) {
 	next.receive(2)
 	a.get("a").has(`{"successor": %s}`, next.at("lease", "job_id"))
 	a.call("SignalOrSubmitJob", `{"job": {"kind": "job"}, "name": "message"}`).has(`{"code": "InvalidArgument"}`)
-}
-
-func TestSignalOrSubmitJob_NeedsFormat4(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
-	a.call("SignalOrSubmitJob", `{"job": {"kind": "job", "unique": {"key": "k"}}, "name": "message"}`).has(`{"code": "Unsupported"}`)
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
@@ -71,16 +70,5 @@ func TestHandlerVersion_IsValidated(t *testing.T) {
 		if r := a.pollAs(fields, 0).String(); !strings.Contains(r, "worker.handler_versions") {
 			t.Errorf("{%s}: %s", fields, r)
 		}
-	}
-}
-
-func TestHandlerVersion_WaitsForFormat4(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
-	a.submit("order", "")
-	if r := a.pollAs(version(1), 30_000).String(); !strings.Contains(strings.ToLower(r), "overloaded") || !strings.Contains(r, "--hold-format") {
-		t.Errorf("a poll with a version: %s", r)
-	}
-	if r := a.pollAs(`, "derives_keys": true`, 30_000).has(`{"attempts": [{"kind": "job"}]}`); strings.Contains(r.String(), `"traced":true`) {
-		t.Errorf("a poll without a version: %s", r)
 	}
 }

@@ -54,13 +54,11 @@ func start(t *testing.T, size int, change func(*node.Config)) *api {
 
 func startWith(t *testing.T, startNodes func(testing.TB, int, func(*node.Config)) *nodetest.Cluster, size int, change func(*node.Config)) *api {
 	t.Parallel()
-	var wantFormat atomic.Uint32
 	nodes := startNodes(t, size, func(c *node.Config) {
 		c.HTTPAddr = "127.0.0.1:0"
 		if change != nil {
 			change(c)
 		}
-		wantFormat.Store(cmp.Or(c.HoldFormat, fsm.NewestFormat))
 	})
 	c, err := client.Dial(nodes.Addrs())
 	check(t, err)
@@ -70,7 +68,7 @@ func startWith(t *testing.T, startNodes func(testing.TB, int, func(*node.Config)
 	nodetest.Eventually(t, "the format is raised", func() (err error) {
 		leader := nodes.Nodes[nodes.AwaitLeader()]
 		var format uint32
-		if err = leader.Read(t.Context(), func(v fsm.View) { format = v.Position().Format }); err == nil && format < wantFormat.Load() {
+		if err = leader.Read(t.Context(), func(v fsm.View) { format = v.Position().Format }); err == nil && format < fsm.NewestFormat {
 			err = fmt.Errorf("it is %d", format)
 		}
 		return err

@@ -206,12 +206,6 @@ func TestSuspension_FreesASlotUnderALimit(t *testing.T) {
 	a.poll().has(`{"lease": {"job_id": "second"}}`)
 }
 
-func TestPollJobs_NeedsFormat3(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 2 })
-	a.submit("j", "")
-	a.call("PollJobs", `{`+worker+`, "poll_id": "p", "lease_ms": 1000, "limit": 1}`).has(`{"code": "Overloaded", "field": "format"}`)
-}
-
 func TestPollJobs_RunsAPlainProcess(t *testing.T) {
 	a := start(t, 1, nil)
 	a.call("RegisterProcess", `{"registration": {"id": "j", "input": {"type": "external"}, "disposition": "rerunnable", "identity": {"kind": "job"}}}`)

@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -88,22 +86,6 @@ func TestDispatch_ContinuedUntilItIsRecorded(t *testing.T) {
 	}
 	reopen(registry.Continuation{Restart: true})
 	dispatch(false)
-}
-
-func TestDispatch_OlderFormatIgnoresWorkflows(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 4 })
-	a.submit("j", "")
-	began := time.Now()
-	a.call("PollJobs", `{"worker": {"id": "w", %s}, "poll_id": "p", "limit": 1, "lease_ms": 1000, "wait_ms": 50}`, declaresWorkflow).
-		has(`{"code": null, "attempts": [], "workflows": null}`)
-	if waited := time.Since(began); waited < 50*time.Millisecond {
-		t.Errorf("the poll returned after %v", waited)
-	}
-	a.call("HeartbeatJobs", `{"worker": {"id": "w", %s}}`, declaresWorkflow).has(`{"code": null}`)
-	if list, err := a.registry.ListWorkers(t.Context(), registry.WorkerQuery{}); err != nil || list.Total > 0 {
-		t.Errorf("a worker that can get no jobs is listed: %+v, %v", list, err)
-	}
-	a.pollDeclaring(declaresBoth).has(`{"attempts": [{"workflow": null}], "workflows": null}`)
 }
 
 func TestDispatch_InvalidDeclarations(t *testing.T) {

@@ -3,8 +3,6 @@ package jobapi_test
 import (
 	"strings"
 	"testing"
-
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
 const validated = `{"path": "approve", "question": true, "prompt": {"title": "Refund?", "payload": {"cents": 500}, "schema": {"type": "boolean"}, "validated": true}}`
@@ -53,13 +51,6 @@ func TestPrompt_AnInvalidOneCostsNoStepItsResult(t *testing.T) {
 		a.get(id).has(`{"state": "failed", "error": {"code": "invalid_step"}}`)
 		a.call("EventsAfter", `{"process_id": %q}`, id).at("events", 0).has(`{"payload": {"name": "charge"}}`)
 	}
-}
-
-func TestPrompt_IsNotValidatedByHalfOfACluster(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
-	a.submit("j", "")
-	a.poll().advance(`"records": [%s]`, validated)
-	a.call("ListQuestions", `{}`).has(`{"questions": []}`)
 }
 
 func TestDetails_NeverCostAResult(t *testing.T) {

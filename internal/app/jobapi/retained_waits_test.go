@@ -35,12 +35,6 @@ func addedChildren(count, group int) string {
 	return fmt.Sprintf(`"added": [%s]`, numberedItems(count, `{"id": %[1]d, "path": "c%[1]d", "group": `+fmt.Sprint(group)+`}`))
 }
 
-func TestRetainedWaits_NeedFormat6(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 5 })
-	a.call("SubmitJobs", `{"jobs": [{"kind": "flow", "id": "j"}]}`)
-	a.nextRun().advance(`"until_ms": 1`).has(`{"timer_due": true, "wait_token": null}`)
-}
-
 func TestRetainedWaits_ATokenIsValidOnce(t *testing.T) {
 	a, x := beginLongWorkflow(t)
 	x.write(`{"path": "a", "signal": "a"}, {"path": "b", "signal": "b"}, {"path": "t", "timer_ms": 600000}`)

@@ -3,7 +3,6 @@ package jobapi_test
 import (
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
@@ -20,13 +19,6 @@ func TestGetJob_HasTheView(t *testing.T) {
 	a.get("j").has(`{"view": {"phase": "waiting", "waits": [{"type": "signal", "name": "paid"}, {"type": "answer", "name": "q"}, {"type": "time"}]}}`)
 	a.call("CancelJob", `{"job_id": "j"}`)
 	a.get("j").has(`{"view": {"phase": "finished", "waits": []}}`)
-}
-
-func TestGetJob_NamesNoSignalInFormat3(t *testing.T) {
-	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
-	a.submit("j", "")
-	a.poll().suspend(`"records": [{"path": "s", "signal": "paid"}], "waits": [{"path": "s"}]`)
-	a.get("j").has(`{"view": {"phase": "waiting", "waits": [{"type": "signal", "name": ""}]}}`)
 }
 
 func TestView_IsServedThroughAFollowerOnlyOnRequest(t *testing.T) {
