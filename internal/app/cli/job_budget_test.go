@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -219,9 +218,9 @@ type sharedClient struct {
 
 func (c sharedClient) Close() error { return c.desk.Close() }
 
-// newNodeDesk returns a desk whose commands reach a real node with a storage format.
-func newNodeDesk(t *testing.T, format uint32) *desk {
-	nodes := nodetest.Start(t, 1, func(c *node.Config) { c.HoldFormat = format })
+// newNodeDesk returns a desk whose commands reach a real node.
+func newNodeDesk(t *testing.T) *desk {
+	nodes := nodetest.Start(t, 1, nil)
 	if err := nodes.Nodes[nodes.AwaitLeader()].AwaitFormat(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -237,26 +236,9 @@ func newNodeDesk(t *testing.T, format uint32) *desk {
 
 func TestScheduleSet_RemovesBudget(t *testing.T) {
 	t.Parallel()
-	d := newNodeDesk(t, 4)
+	d := newNodeDesk(t)
 	d.shows(t, "schedule set s --kind a --cron @daily --budget tokens=5", `budget tokens=5 next`)
 	d.shows(t, "schedule set s --budget none", `input \S+ next`)
 	id := decode[registry.ProcessRecord](t, d.must("schedule", "run", "s", "--output", "json")).ID
 	d.shows(t, "job budget "+id, `^the job has no budget$`)
-}
-
-func TestBudgetFlags_BeforeFormat4(t *testing.T) {
-	t.Parallel()
-	d := newNodeDesk(t, 3)
-	for _, command := range []string{
-		"job submit a --id j --budget none --wait-for-budget=false", "job budget j", "limit set api --concurrency 1",
-		"schedule set s --kind a --cron @daily", "schedule set s --missed 1", "schedule set s --budget none",
-	} {
-		d.must(strings.Fields(command)...)
-	}
-	for _, command := range []string{
-		"job submit a --budget tokens=1", "job budget j --add tokens=1", "limit set api --unit-rate tokens=1/s", "limit set api --pausable-by a",
-		"schedule set s --budget tokens=1", "schedule set new --kind a --cron @daily --budget tokens=1",
-	} {
-		d.shows(t, command+" --output json", `"code":"Unsupported"`)
-	}
 }

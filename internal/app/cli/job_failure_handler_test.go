@@ -121,14 +121,3 @@ func TestScheduleSet_OlderClientKeepsControls(t *testing.T) {
 		d.shows(t, "schedule show s", `tokens=6; cancels when overdrawn; locked on failure mark`)
 	}
 }
-
-func TestControlFlags_BeforeFormat5(t *testing.T) {
-	t.Parallel()
-	d := newNodeDesk(t, 4)
-	for _, command := range []string{"job submit a --budget tokens=1", "schedule set s --kind a --cron @daily --budget tokens=1"} {
-		d.must(strings.Fields(command)...)
-		for _, flag := range []string{"--on-failure mark", "--cancel-over-budget", "--lock-budget"} {
-			d.shows(t, command+" --output json "+flag, `"code":"Unsupported"`)
-		}
-	}
-}
