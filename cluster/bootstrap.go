@@ -139,8 +139,9 @@ func (s *handshaker) awaitCluster() {
 	for s.unjoined() {
 		state := s.bootstrapState()
 		next := state.next()
-		var err error
+		err := rejectOldNodes(s.greetingsOf(append(state.peers, next.belongTo)))
 		switch {
+		case err != nil:
 		case next.belongTo != "":
 			// A delayed greeting without a cluster may have replaced this one by now.
 			h := state.heard[next.belongTo]
@@ -197,12 +198,14 @@ func (s *handshaker) form() error {
 	if next := w.next(); !next.form {
 		return nil // a new greeting arrived in the meantime
 	}
-	founding := &Founding{First: s.config.FencingFloor}
+	founding := &Founding{First: s.config.FencingFloor, Format: s.config.ReadsFormat}
 	clock := s.config.Clock.WallMs()
 	for _, peer := range s.config.Founders {
 		h := w.heard[peer.ID]
 		if peer.ID == s.config.ID {
 			_, _, h.instanceID = s.identity.Self()
+		} else {
+			founding.Format = min(founding.Format, h.Status.ReadsFormat)
 		}
 		founding.Members = append(founding.Members, FirstMember{ID: peer.ID, Addr: peer.Addr, InstanceID: h.instanceID})
 		founding.First = max(founding.First, h.FencingFloor)

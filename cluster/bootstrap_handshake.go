@@ -107,6 +107,8 @@ type handshaker struct {
 	// initLeavesOut lists the peers that a `cluster init` in progress excludes.
 	initLeavesOut atomic.Pointer[[]string]
 	suspension    suspension
+	// loggedFormat is the newest storage format that the log named at startup.
+	loggedFormat uint32
 }
 
 // Greeting returns the handshake message to send to a peer.
@@ -323,6 +325,10 @@ func (s *handshaker) handshakeLoop() {
 	var told time.Time
 	for {
 		s.handshakeAll()
+		if err := s.rejectRollingUpgrade(); err != nil {
+			s.alarms.fatal(err)
+			return
+		}
 		if s.leaderless() && time.Since(told) > waitLogInterval {
 			told = time.Now()
 			s.logger.Warn("cluster has no leader", "because", s.standstill())
@@ -349,16 +355,14 @@ func (s *handshaker) unjoined() bool {
 }
 
 // handshakeAll contacts peers at all of their addresses: the nodes in --peers until this node
-// belongs to a cluster, and afterwards the members whenever it has no leader contact.
+// belongs to a cluster, and afterwards the members whenever it has no leader contact or an old format.
 func (s *handshaker) handshakeAll() {
 	var ids []string
 	switch {
 	case s.unjoined():
 		ids = s.config.founderIDs()
-	case time.Duration(s.raft.lastContactMs())*time.Millisecond > 2*s.config.Timing.Heartbeat:
-		for _, server := range s.raft.servers() {
-			ids = append(ids, string(server.ID))
-		}
+	case time.Duration(s.raft.lastContactMs())*time.Millisecond > 2*s.config.Timing.Heartbeat, !s.hasServedFormat():
+		ids = s.memberIDs()
 	}
 	var attempts sync.WaitGroup
 	for _, id := range slices.DeleteFunc(ids, func(id string) bool { return id == s.config.ID }) {

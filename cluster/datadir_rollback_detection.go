@@ -67,7 +67,8 @@ func (c *rollbackCheck) checkRecord(by string, known recordedLog) error {
 		ErrOldCopy, more, c.config.ID, c.config.ID, rules.ShellOperand(c.config.ID))
 }
 
-// checkDataDir rejects a duplicated or rolled-back data directory before Raft may contact peers.
+// checkDataDir rejects a duplicated or rolled-back data directory, and one whose cluster is too old
+// for a rolling upgrade, before Raft may contact peers.
 func (s *handshaker) checkDataDir() error {
 	beside := s.rejectDuplicate()
 	err := s.rollback.beginStart(beside == nil)
@@ -79,6 +80,7 @@ func (s *handshaker) checkDataDir() error {
 		ctx, cancel := context.WithTimeout(s.living, s.config.Timing.Heartbeat)
 		defer cancel()
 		err = s.handshakeMembers(ctx)
+		err = cmp.Or(err, s.rejectRollingUpgrade())
 		failpoint("start.asked")
 	}
 	// Report a rollback first. The other error may only mean that the node has moved and its old

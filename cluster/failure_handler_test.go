@@ -31,7 +31,6 @@ func TestFailureHandlers_EmptyAFullState(t *testing.T) {
 			leader.replica.machine.Read(func(v fsm.View) { count = v.FailureJobs() })
 			return count
 		}
-		c.eventually("the format is raised", func() bool { return leader.replica.position().Format >= 5 })
 		count := 0
 		for ; ; count++ {
 			job := registration(fmt.Sprint(count))

@@ -1,56 +1,35 @@
 package cluster
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestFormatUpgrade_WaitsForLastMember simulates a rolling upgrade from a version
-// that supports only the previous format.
+// The nodes only claim to read the next format, so a raise would stop them. The tests of real binaries
+// in internal/e2e complete the upgrade.
 func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
+		const next = fsm.NewestFormat + 1
+		reads := map[string]uint32{"n1": next, "n2": fsm.NewestFormat, "n3": next}
 		c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
-		c.register("p")
-		// Each new format needs a command of its own here.
-		lockTemporarily := func() error {
-			owner := registry.LeaseOwnerIdentity{OwnerID: "me", IncarnationID: "1"}
-			_, err := c.leader().AcquireLock(t.Context(), registry.LockRequest{Name: "order", Owner: owner, TTLMs: 3_600_000, Register: true, Temporary: true})
-			return err
+		if _, founding := c.leader().identity.founding(); founding.Format != fsm.NewestFormat {
+			t.Errorf("the founders agreed on format %d, which is not the newest that all read", founding.Format)
 		}
-		agree := func() bool {
-			report, err := c.leader().VerifyState(t.Context())
-			return err == nil && report.Agree
-		}
-		for id := range reads {
-			if err := lockTemporarily(); registry.CodeOf(err) != registry.CodeUnsupported {
-				t.Errorf("before %s reads the newest format: %v", id, err)
+		wantBlocked := func(by string) {
+			t.Helper()
+			time.Sleep(3 * raiseInterval)
+			leader := c.leader()
+			_, holders := leader.members.readableFormat(t.Context())
+			if format := leader.replica.position().Format; format != fsm.NewestFormat || !strings.HasPrefix(holders, by) {
+				t.Errorf("the format is %d, and its upgrade is blocked by %q", format, holders)
 			}
-			c.eventually("all have the same state", agree)
-			c.stop(id)
-			reads[id] = fsm.NewestFormat
-			c.start(id, c.peers)
 		}
-		c.eventually("the format is raised everywhere", func() bool {
-			for id := range reads {
-				if c.node(id).replica.position().Format != fsm.NewestFormat {
-					return false
-				}
-			}
-			return true
-		})
-		if err := lockTemporarily(); err != nil {
-			t.Fatal(err)
-		}
-		c.eventually("all have the same state", agree)
-		for id := range reads {
-			c.node(id).replica.machine.Read(func(v fsm.View) {
-				if lock := v.LockAfter(fsm.HolderChange{ProcessID: "order"}, nil); !lock.Temporary {
-					t.Errorf("%s has %+v", id, lock)
-				}
-			})
-		}
+		c.makeLeader("n1")
+		wantBlocked("n2")
+		c.stop("n2")
+		wantBlocked("n2, which supports format 0")
 	})
 }

@@ -82,9 +82,8 @@ func newTestCluster(t testing.TB, n int, change func(*Config)) *testCluster {
 	return c
 }
 
-// noRecords keeps the cluster in format 1, in which a leader records nothing by itself: only
-// the test writes.
-func noRecords(config *Config) { config.ReadsFormat = 1 }
+// noRecords keeps a leader from recording its members' logs, so that only the test writes.
+func noRecords(config *Config) { config.record = never }
 
 // steady keeps the leader through the stalls of a busy machine, at the price of slow elections.
 func steady(config *Config) {

@@ -69,7 +69,7 @@ func (e *logExpiry) round(deadline time.Time) error {
 	awaited := e.raft.LastIndex() + rules.MinTrailingLogs
 	previous := e.awaited.Swap(awaited)
 	stalled := time.AfterFunc(time.Until(deadline), func() {
-		e.logger.Warn("expired log entries stay until the leader writes more: check that there is a leader, and upgrade one of 0.5.0 or older")
+		e.logger.Warn("expired log entries stay until the leader writes more: check that there is a leader")
 	})
 	err := e.replica.awaitApplied(e.living, awaited)
 	stalled.Stop()

@@ -128,7 +128,7 @@ func TestLogExpiry_FirstStartUnderALeaderWithoutIt(t *testing.T) {
 	})
 }
 
-// A leader that never polls its followers writes no ticks for them, like one of 0.5.0.
+// A leader that never polls its followers writes no ticks for them.
 func TestLogExpiry_WarnsWhileAnIdleLeaderWritesNoTicks(t *testing.T) {
 	slowtest.Mark(t)
 	simulate(t, func(t *testing.T) {

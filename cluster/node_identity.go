@@ -55,6 +55,9 @@ type Founding struct {
 	// First is the initial revision and fencing token.
 	First   uint64        `json:"first"`
 	Members []FirstMember `json:"members"`
+	// Format is the newest storage format that all initial members read. It is 0 if one of them had
+	// not completed a handshake.
+	Format uint32 `json:"format,omitempty"`
 }
 
 // FirstMember is an initial member of a cluster. InstanceID is empty if the node had not completed

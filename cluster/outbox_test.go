@@ -66,7 +66,7 @@ func TestDeliverOutbox_FullState(t *testing.T) {
 			return claims[0].Lease
 		}
 
-		c.eventually("the format has outboxes", acquire)
+		c.eventually("the relay has its lease", acquire)
 		for _, kind := range []string{"queued", "waiting", "running", "finished"} {
 			deliver(submit(kind, kind), submit("merged into "+kind, kind))
 		}

@@ -39,6 +39,8 @@ type replica struct {
 	last atomic.Pointer[entryTimes]
 
 	applied atomic.Uint64
+	// applying is set while the state machine works on an entry.
+	applying atomic.Bool
 	// appliedBefore is the last entry known to have been applied before this start.
 	appliedBefore applied
 	waiters       waiters
@@ -71,7 +73,9 @@ func (r *replica) Apply(entry *raft.Log) any {
 	}
 	simhook.Applying(r.config.ID, entry.Index, entry.Term, entry.Data)
 	begin := time.Now()
+	r.applying.Store(true)
 	result, err := r.machine.Apply(entry.Index, entry.Term, entry.Data)
+	r.applying.Store(false)
 	took := time.Since(begin)
 	r.metrics.applySeconds.Observe(took.Seconds())
 	if r.config.Tracer != nil {

@@ -42,12 +42,11 @@ func (o observedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 func TestResize_RepeatAfterCompactionIsAccepted(t *testing.T) {
 	const missed = 200
 	for name, test := range map[string]struct {
-		newTerm, oldFormat bool
-		wantEntries        int64
+		newTerm     bool
+		wantEntries int64
 	}{
 		"SameTerm":    {wantEntries: missed},
 		"EarlierTerm": {newTerm: true, wantEntries: rules.MinTrailingLogs - 1},
-		"OldFormat":   {oldFormat: true, wantEntries: rules.MinTrailingLogs - 1},
 	} {
 		simulateSubtest(t, name, func(t *testing.T) {
 			var c installCluster
@@ -71,9 +70,6 @@ func TestResize_RepeatAfterCompactionIsAccepted(t *testing.T) {
 			}
 			c.testCluster = newTestCluster(t, 3, func(config *Config) {
 				steady(config)
-				if test.oldFormat {
-					config.ReadsFormat = firstFormatWithSnapshotLog - 1
-				}
 				config.TrailingLogs = rules.MinTrailingLogs
 				observeAppends(config, loseFirstLongRequest)
 			})

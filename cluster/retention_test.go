@@ -21,13 +21,9 @@ func TestRetention_DeletesExpiredProcesses(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		c := newTimeCluster(t, 3)
 		n := c.leader()
-		c.eventually("the rule is set", func() bool {
-			err := n.SetRetention(t.Context(), registry.RetentionRule{CompletedMs: registry.MinRetentionMs})
-			if err != nil && !errors.Is(err, registry.ErrUnsupported) { // until the format is raised
-				t.Fatal(err)
-			}
-			return err == nil
-		})
+		if err := n.SetRetention(t.Context(), registry.RetentionRule{CompletedMs: registry.MinRetentionMs}); err != nil {
+			t.Fatal(err)
+		}
 		for _, id := range []string{"first", "second"} {
 			mustRegister(t, n, id)
 			if _, err := n.CompleteProcess(t.Context(), id, registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}, nil); err != nil {

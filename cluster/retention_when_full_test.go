@@ -4,7 +4,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -117,19 +116,14 @@ func TestWhenFull_OutputStreamsKeepTheirPeriodAtTheRulesLevel(t *testing.T) {
 	})
 }
 
-func TestWhenFull_NeedsFormat6(t *testing.T) {
+func TestRetention_NoticeUntilThereIsARule(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := newTestCluster(t, 1, func(config *Config) { config.ReadsFormat = 5 }).leader()
-		rule := registry.RetentionRule{CompletedMs: 24 * hourMs, WhenFullAfterMs: new(uint64(hourMs))}
-		if err := n.SetRetention(t.Context(), rule); !errors.Is(err, registry.ErrUnsupported) {
-			t.Errorf("setting it in format 5: %v", err)
-		}
+		n := newTestCluster(t, 1, nil).leader()
 		if !hasNotice(t, n, "retention", "no retention rule") {
 			t.Error("a cluster without a rule has no notice")
 		}
-		rule.WhenFullAfterMs = nil
-		if err := n.SetRetention(t.Context(), rule); err != nil {
-			t.Errorf("omitting it in format 5: %v", err)
+		if err := n.SetRetention(t.Context(), registry.RetentionRule{CompletedMs: 24 * hourMs}); err != nil {
+			t.Fatal(err)
 		}
 		if hasNotice(t, n, "retention", "") {
 			t.Error("a cluster with a rule has a notice")

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"slices"
 	"testing"
 
@@ -17,15 +16,11 @@ func TestSchedules_OneJobPerTimeAcrossLeaders(t *testing.T) {
 		n := c.leader()
 		job := registration("hourly")
 		job.Disposition = registry.Rerunnable
-		var next uint64
-		c.eventually("the schedule is set", func() bool {
-			record, err := n.SetSchedule(t.Context(), registry.ScheduleSpec{Jobs: []registry.ScheduledJob{{Times: "0 * * * *", Registration: job}}})
-			if err != nil && !errors.Is(err, registry.ErrUnsupported) { // until the format is raised
-				t.Fatal(err)
-			}
-			next = record.NextMs
-			return err == nil
-		})
+		record, err := n.SetSchedule(t.Context(), registry.ScheduleSpec{Jobs: []registry.ScheduledJob{{Times: "0 * * * *", Registration: job}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		next := record.NextMs
 		jobs := func() (times []uint64) {
 			t.Helper()
 			list, err := n.ListProcesses(t.Context(), registry.ProcessListFilter{Status: registry.StatusAny, IDPrefix: "hourly-"}, registry.PageRequest{})

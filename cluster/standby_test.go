@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// startStandby starts the node s1, once the cluster's format allows standbys.
+// startStandby starts the node s1.
 func (c *testCluster) startStandby() *Node {
 	c.t.Helper()
-	c.eventually("the format has been raised", func() bool { return c.leader().replica.position().Format == fsm.NewestFormat })
+	c.leader()
 	return c.start("s1", nil)
 }
 
@@ -100,17 +100,6 @@ func TestAddStandby_RejectsAVoterWithoutARecord(t *testing.T) {
 		wantRejection(t, leader.AddStandby(t.Context(), "s1", "mem-s1"), registry.CodeInvalidArgument, "cannot become a standby")
 		if err := leader.AddMember(t.Context(), "s1", "mem-s1", false); err != nil {
 			t.Errorf("adding it as a voter: %v", err)
-		}
-	})
-}
-
-func TestAddStandby_NeedsFormat7(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, func(config *Config) { config.ReadsFormat = 6 })
-		c.start("s1", nil)
-		wantRejection(t, c.leader().AddStandby(t.Context(), "s1", "mem-s1"), registry.CodeUnsupported, "a standby needs format 7")
-		if c.leader().HasPeers() {
-			t.Error("the node was added")
 		}
 	})
 }

@@ -92,9 +92,6 @@ func TestStateQuota_FullStateCanBeEmptied(t *testing.T) {
 		c.eventually("the ended processes are pruned", func() bool {
 			// This command exceeds the size that is still allowed for others.
 			_, err := leader.PruneProcesses(ctx, leader.replica.position().ClockMs+1, registry.ProcessListFilter{Status: registry.StatusCompleted})
-			if errors.Is(err, registry.ErrUnsupported) {
-				return false // the format is about to be raised
-			}
 			must("prune", err)
 			return leader.replica.stateBytes() < 10<<10
 		})
@@ -147,9 +144,7 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 
 		must(leader.RegisterProcess(ctx, job("continued", "")))
 		claim("continued")
-		c.eventually("the format has continue-as-new", func() bool {
-			return leader.ContinueAsNew(ctx, "continued", registry.JSON("{}"), nil, *new(leases["continued"]).Fence()) == nil
-		})
+		must(nil, leader.ContinueAsNew(ctx, "continued", registry.JSON("{}"), nil, *new(leases["continued"]).Fence()))
 
 		event := func(id, eventType string, fence *registry.Fence) fsm.Command {
 			return fsm.Command{Body: &fsm.AppendEvent{ProcessID: id, EventType: eventType}, Fence: fence}
@@ -233,10 +228,7 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 		for i := range 50 {
 			child := spawn(fmt.Sprint("part-", i), []string{"first", "resumed"}[i%2]).Body.(*fsm.RegisterProcess).Registration
 			child.Identity.Kind = "part"
-			c.eventually("the format has trees", func() bool {
-				_, err := leader.RegisterProcess(ctx, child)
-				return err == nil
-			})
+			must(leader.RegisterProcess(ctx, child))
 		}
 		joined := func(id string) fsm.Command {
 			return fsm.Command{Body: &fsm.AppendEvent{ProcessID: id, EventType: rules.EventStep, Payload: registry.JSON(`{"kind":"joined"}`)}, Fence: fenceOf(id)}
@@ -259,12 +251,10 @@ func TestRestrictClaim_PassesOverUnreadableValues(t *testing.T) {
 		c := newTestCluster(t, 1, func(config *Config) { config.Timing = Timing{} })
 		leader, ctx := c.leader(), registry.WithLargeValues(t.Context())
 		large := rules.DescribeValue(make([]byte, 2*registry.MaxJSONBytes))
-		var upload string
-		c.eventually("the format has large values", func() bool {
-			var err error
-			upload, err = leader.BeginUpload(ctx, large)
-			return err == nil
-		})
+		upload, err := leader.BeginUpload(ctx, large)
+		if err != nil {
+			t.Fatal(err)
+		}
 		job := registration("large")
 		leader.replica.machine.Read(func(v fsm.View) {
 			value, _ := v.Value(upload)

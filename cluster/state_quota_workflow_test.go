@@ -15,14 +15,13 @@ func TestStateQuota_AdmitsABoundedRunOfTurns(t *testing.T) {
 		if _, err := leader.RegisterProcess(ctx, journal.NewJob("j", "flow", registry.JSON("1"))); err != nil {
 			t.Fatal(err)
 		}
-		var claims []registry.ClaimedProcess
-		c.eventually("the format has workflows", func() bool {
-			claims, _ = leader.ClaimNext(ctx, registry.ClaimNextRequest{
-				Owner: registry.LeaseOwnerIdentity{OwnerID: "o", IncarnationID: "i"}, TTLMs: 3_600_000, Limit: 1, Start: true,
-				Kinds: []string{"flow"}, Workflows: []registry.WorkflowHandler{{Kind: "flow", Language: "python", Version: 1}},
-			})
-			return len(claims) > 0
+		claims, err := leader.ClaimNext(ctx, registry.ClaimNextRequest{
+			Owner: registry.LeaseOwnerIdentity{OwnerID: "o", IncarnationID: "i"}, TTLMs: 3_600_000, Limit: 1, Start: true,
+			Kinds: []string{"flow"}, Workflows: []registry.WorkflowHandler{{Kind: "flow", Language: "python", Version: 1}},
 		})
+		if err != nil {
+			t.Fatal(err)
+		}
 		fence := claims[0].Lease.Fence()
 		full := &stateQuota{replica: leader.replica, env: &env{config: Config{Limits: Limits{StateBytes: leader.replica.stateBytes() / 2}}}}
 		for write := uint64(1); write <= maxConsecutiveTurns+1; write++ {

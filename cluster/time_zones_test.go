@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,15 +34,11 @@ func TestTimeZones_DifferBetweenNodes(t *testing.T) {
 		}
 		job := registration("yearly")
 		job.Disposition = registry.Rerunnable
-		set := func(times string) (record registry.ScheduleRecord) {
-			c.eventually("the schedule is set", func() bool {
-				var err error
-				record, err = n.SetSchedule(t.Context(), registry.ScheduleSpec{Jobs: []registry.ScheduledJob{{Times: times, Registration: job}}})
-				if err != nil && !errors.Is(err, registry.ErrUnsupported) { // until the format is raised
-					t.Fatal(err)
-				}
-				return err == nil
-			})
+		set := func(times string) registry.ScheduleRecord {
+			record, err := n.SetSchedule(t.Context(), registry.ScheduleSpec{Jobs: []registry.ScheduledJob{{Times: times, Registration: job}}})
+			if err != nil {
+				t.Fatal(err)
+			}
 			return record
 		}
 		lead("n1")

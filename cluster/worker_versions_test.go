@@ -11,14 +11,13 @@ import (
 )
 
 // claimEmail claims as a worker whose handler has a version, and whose library does not derive keys.
-func (s *workerScene) claimEmail(name string, version uint32) (claims []registry.ClaimedProcess) {
+func (s *workerScene) claimEmail(name string, version uint32) []registry.ClaimedProcess {
 	request := workerClaim(name, "email")
 	request.HandlerVersions = []registry.HandlerVersion{{Kind: "email", Version: version}}
-	s.eventually("the cluster has format 4", func() bool {
-		var err error
-		claims, err = s.n.ClaimNext(s.t.Context(), request)
-		return err == nil
-	})
+	claims, err := s.n.ClaimNext(s.t.Context(), request)
+	if err != nil {
+		s.t.Fatal(err)
+	}
 	return claims
 }
 

@@ -192,15 +192,15 @@ func TestRecordsAreFoundInAnyEntry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := FindRecords(data)
+	found := Find[*RecordLogs](data)
 	if len(found) != 2 || found[0].Word != 1 || found[1].Word != 2 {
 		t.Errorf("found %+v", found)
 	}
 	for end := range data {
-		FindRecords(data[:end]) // does not panic
+		Find[*RecordLogs](data[:end]) // does not panic
 	}
 	for name, bad := range badEntries() {
-		if found := FindRecords(bad.data); len(found) > 0 {
+		if found := Find[*RecordLogs](bad.data); len(found) > 0 {
 			t.Errorf("%s: found %+v", name, found)
 		}
 	}
@@ -216,7 +216,7 @@ func BenchmarkFindRecords(b *testing.B) {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		if len(FindRecords(data)) != 1 {
+		if len(Find[*RecordLogs](data)) != 1 {
 			b.Fatal("not found")
 		}
 	}

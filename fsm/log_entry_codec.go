@@ -210,10 +210,10 @@ func DecodeEntry(data []byte) (Entry, error) {
 	return e, nil
 }
 
-// FindRecords returns the RecordLogs commands of a log entry. Of other commands it reads only
-// the kind. It returns none for an entry that it cannot read: Apply says what is wrong with
-// it.
-func FindRecords(data []byte) (found []*RecordLogs) {
+// Find returns the commands of one kind in a log entry. Of other commands it reads only the kind.
+// It returns none for an entry that it cannot read: Apply says what is wrong with that entry.
+func Find[T Body](data []byte) (found []T) {
+	var wanted T
 	if len(data) < entryHeaderBytes || data[0] != entryLayout {
 		return nil
 	}
@@ -222,9 +222,9 @@ func FindRecords(data []byte) (found []*RecordLogs) {
 		if rest = rest[4:]; length > uint64(len(rest)) {
 			return found
 		}
-		if Kind(binary.BigEndian.Uint16(rest)) == KindRecordLogs {
+		if Kind(binary.BigEndian.Uint16(rest)) == wanted.Kind() {
 			if c, err := decodeCommand(rest[:length]); err == nil {
-				found = append(found, c.Body.(*RecordLogs))
+				found = append(found, c.Body.(T))
 			}
 		}
 		rest = rest[length:]

@@ -69,15 +69,15 @@ func TestFindings(t *testing.T) {
 			[]string{"warning clock n1 clock is 3s ahead of"}, 1},
 		"the cluster's clock is ahead": {func(_ *Checker, m []registry.MemberStatus) { m[0].ClockMs += 90_000 }, []string{"warning clock  the cluster clock is 1m30s ahead"}, 1},
 		"a certificate ends this month": {func(c *Checker, m []registry.MemberStatus) {
-			m[1].CertificateEndsMs = uint64(c.Now.Add(20 * day).UnixMilli())
+			m[1].Credentials = &registry.Credentials{Known: []registry.Credential{{Kind: registry.CredentialNode, Name: "n2", EndsMs: uint64(c.Now.Add(20 * day).UnixMilli())}}}
 		},
 			[]string{"warning certificate n2 the node's certificate expires on 2030-01-22"}, 1},
 		"a certificate ends this week": {func(c *Checker, m []registry.MemberStatus) {
-			m[1].CertificateEndsMs = uint64(c.Now.Add(2 * day).UnixMilli())
+			m[1].Credentials = &registry.Credentials{Known: []registry.Credential{{Kind: registry.CredentialNode, Name: "n2", EndsMs: uint64(c.Now.Add(2 * day).UnixMilli())}}}
 		},
 			[]string{"critical certificate n2 the node's certificate expires on"}, 1},
 		"a certificate lasts": {func(c *Checker, m []registry.MemberStatus) {
-			m[1].CertificateEndsMs = uint64(c.Now.Add(60 * day).UnixMilli())
+			m[1].Credentials = &registry.Credentials{Known: []registry.Credential{{Kind: registry.CredentialNode, Name: "n2", EndsMs: uint64(c.Now.Add(60 * day).UnixMilli())}}}
 		}, nil, 1},
 		"other files of a certificate": {func(_ *Checker, m []registry.MemberStatus) {
 			m[1].Credentials = &registry.Credentials{Refused: "it is for n1"}

@@ -51,6 +51,10 @@ func (s *Settings) Resolve() (node.Config, error) {
 	if s.config.HoldFormat > fsm.NewestFormat {
 		return node.Config{}, Invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.config.HoldFormat, fsm.NewestFormat)
 	}
+	if held := s.config.HoldFormat; held != 0 && held < fsm.OldestServedFormat {
+		return node.Config{}, Invalid("--hold-format", "--hold-format is %d, but this version serves only format %d or newer: finalize the held upgrade with the former binary first, or remove the flag and stop all nodes for this upgrade",
+			held, fsm.OldestServedFormat)
+	}
 	if err := cmp.Or(s.checkTZData(), s.checkTunables()); err != nil {
 		return node.Config{}, err
 	}

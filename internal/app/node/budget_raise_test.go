@@ -28,7 +28,7 @@ func TestRaiseBudget_WithTLS(t *testing.T) {
 		c.TLS, c.Logger = s.issue(t, c.ID, certs.RoleNode), slog.New(slog.NewTextHandler(logs, nil))
 	})
 	app, operator := s.dial(t, 0, s.with(t, "worker", certs.RoleApp)), s.dial(t, 0, s.with(t, "ann", certs.RoleOperator))
-	nodetest.Eventually(t, "the cluster can lock budgets", func() error { return submitWithBudget(t, app, "locked", registry.Budget{Locked: true}) })
+	wantCode(t, "submit with a locked budget", submitWithBudget(t, app, "locked", registry.Budget{Locked: true}), 0)
 	wantCode(t, "submit", submitWithBudget(t, app, "open", registry.Budget{}), 0)
 
 	wantCode(t, "an app raises an ordinary budget", app.RaiseBudget(ctx, "open", tokenCount(77), "a"), 0)
@@ -42,16 +42,13 @@ func TestRaiseBudget_WithTLS(t *testing.T) {
 	}
 }
 
-func TestRaiseBudget_WithoutTLSInFormat4(t *testing.T) {
+func TestRaiseBudget_WithoutTLS(t *testing.T) {
 	t.Parallel()
 	ctx, logs := registry.WithAuthor(t.Context(), "ann"), newLogLines()
-	nodes := nodetest.Start(t, 1, func(c *node.Config) { c.HoldFormat, c.Logger = 4, slog.New(slog.NewTextHandler(logs, nil)) })
+	nodes := nodetest.Start(t, 1, func(c *node.Config) { c.Logger = slog.New(slog.NewTextHandler(logs, nil)) })
 	c := must(client.Dial(nodes.Addrs()))
 	defer c.Close()
-	nodetest.Eventually(t, "the cluster has budgets", func() error { return submitWithBudget(t, c, "open", registry.Budget{}) })
-	for _, budget := range []registry.Budget{{Cancel: true}, {Locked: true}} {
-		wantCode(t, "an option of format 5", submitWithBudget(t, c, "new", budget), registry.CodeUnsupported)
-	}
+	wantCode(t, "submit", submitWithBudget(t, c, "open", registry.Budget{}), 0)
 	wantCode(t, "raise", c.RaiseBudget(ctx, "open", tokenCount(77), "a"), 0)
 	logs.await(t, `caller="ann (not verified)" method=RaiseBudget process=open`, "tokens=77")
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -54,31 +53,29 @@ func TestLeasesThatEndTogetherGetTheirOwnAnswers(t *testing.T) {
 	}
 }
 
-func TestAJobTakesTwoCallsUnlessTheClusterIsOlder(t *testing.T) {
+func TestAJobTakesTwoCalls(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	for _, format := range []uint32{1, 2} {
-		nodes := nodetest.Start(t, 1, func(config *node.Config) { withHTTP(config); config.HoldFormat = format })
-		c := withCancelledJobs(t, nodes, 0)
-		ctx, stop := context.WithTimeout(t.Context(), nodetest.Patience)
-		w := work.NewWorker(c)
-		work.Handle(w, "job", func(context.Context, *work.Run, int) (int, error) { stop(); return 1, nil })
-		job, err := work.Submit(ctx, c, "job", 0)
-		if err == nil {
-			err = w.Run(ctx)
+	nodes := nodetest.Start(t, 1, withHTTP)
+	c := withCancelledJobs(t, nodes, 0)
+	ctx, stop := context.WithTimeout(t.Context(), nodetest.Patience)
+	w := work.NewWorker(c)
+	work.Handle(w, "job", func(context.Context, *work.Run, int) (int, error) { stop(); return 1, nil })
+	job, err := work.Submit(ctx, c, "job", 0)
+	if err == nil {
+		err = w.Run(ctx)
+	}
+	stop()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, metrics := get(t, "http://"+nodes.Nodes[0].HTTPAddr()+"/metrics")
+	for _, method := range []string{"RecordFirstStarted", "GetProcess", "Batch"} {
+		if regexp.MustCompile(`/` + method + `".*} [1-9]`).MatchString(metrics) {
+			t.Errorf("%s was called", method)
 		}
-		stop()
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, metrics := get(t, "http://"+nodes.Nodes[0].HTTPAddr()+"/metrics")
-		for _, method := range []string{"RecordFirstStarted", "GetProcess", "Batch"} {
-			if called := regexp.MustCompile(`/` + method + `".*} [1-9]`).MatchString(metrics); called != (format == 1) {
-				t.Errorf("format %d: %s was called: %v", format, method, called)
-			}
-		}
-		if job, err = work.Status(t.Context(), c, job.ID); job.State != registry.StateCompleted || job.StartedAt.IsZero() || job.Runs.Attempts != 1 {
-			t.Errorf("format %d: %+v, %v", format, job, err)
-		}
+	}
+	if job, err = work.Status(t.Context(), c, job.ID); job.State != registry.StateCompleted || job.StartedAt.IsZero() || job.Runs.Attempts != 1 {
+		t.Errorf("%+v, %v", job, err)
 	}
 }

@@ -31,12 +31,9 @@ var (
 	documentJSON = `"` + document + `"`
 )
 
-// startWithValues returns once the cluster accepts large values, or has no store for them.
 func startWithValues(t *testing.T, n int, change func(*node.Config)) (*nodetest.Cluster, *client.Client) {
 	nodes := nodetest.Start(t, n, func(c *node.Config) { withHTTP(c); change(c) })
-	c := dialAll(t, nodes)
-	newStreamer(t, c, "format").finish()
-	return nodes, c
+	return nodes, dialAll(t, nodes)
 }
 
 func objectsIn(dir string) []string { return must(filepath.Glob(filepath.Join(dir, "*", "*"))) }

@@ -245,14 +245,10 @@ func wantOnlyExistingLocks(t *testing.T, c *client.Client, held registry.Process
 	wantLocks(t, "the locks", listLocks(t, c, registry.LockFilter{Prefix: "locks/"}), held.ProcessID+":next")
 }
 
-// firstLock waits for the storage format of temporary locks.
+// firstLock takes a temporary lock.
 func firstLock(t *testing.T, c *client.Client) registry.ProcessLease {
 	request := lockOf("locks/old", "mail", "a")
 	request.Temporary = true
-	nodetest.Eventually(t, "the cluster has temporary locks", func() error {
-		_, err := c.AcquireLock(t.Context(), request)
-		return err
-	})
 	return mustLock(t, c, request)
 }
 
@@ -276,15 +272,4 @@ func TestAcquireLock_WithAFullShare(t *testing.T) {
 	wantCode(t, "the share", c.SetLimit(t.Context(), registry.LimitTarget{Key: "kind/mail"}, registry.Limit{Unfinished: new(uint64(1))}), 0)
 	wantOnlyExistingLocks(t, c, held)
 	mustLock(t, c, lockOf("another kind", "invoice", "a"))
-}
-
-func TestAcquireLock_TemporaryNeedsFormat7(t *testing.T) {
-	t.Parallel()
-	c := dial(t, nodetest.Start(t, 1, func(config *node.Config) { config.HoldFormat = 6 }).Addrs())
-	request := lockOf("l", "mail", "a")
-	request.Temporary = true
-	_, err := c.AcquireLock(t.Context(), request)
-	wantCode(t, "a temporary lock", err, registry.CodeUnsupported)
-	request.Temporary = false
-	mustLock(t, c, request)
 }

@@ -30,7 +30,6 @@ func startTeams(t *testing.T) *teams {
 	t.Parallel()
 	s, ctx := &teams{secured: startSecured(t, 1)}, t.Context()
 	s.token, s.app = s.tokens(t), s.dial(t, 0, s.with(t, "worker", certs.RoleApp))
-	newStreamer(t, s.app, "format 3")
 	must(work.Submit(ctx, s.app, "order", nil, work.ID("order"), work.Attempts(1)))
 	must(s.app.GrantHandle(ctx, registry.SessionScope{SessionID: "page"}, "order", registry.ProcessHandleDescriptor{}))
 	must(work.Submit(ctx, s.app, "invoice", nil, work.ID("invoice"), work.CausedBy("order")))

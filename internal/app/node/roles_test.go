@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -101,7 +100,7 @@ func (s *secured) tokens(t *testing.T) func(role registry.Role, kinds ...string)
 func TestEveryRoleOnEveryCall(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	s, ctx := startCompany(t, 1, fsm.NewestFormat), t.Context()
+	s, ctx := startCompany(t, 1), t.Context()
 	anonymous, token := s.raw(t, 0), s.tokens(t)
 	worker := s.dial(t, 0, s.with(t, "worker", certs.RoleApp))
 	newStreamer(t, worker, "job")

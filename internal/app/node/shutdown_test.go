@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
@@ -137,7 +138,7 @@ func TestAHandoverLeavesNoWriteInDoubt(t *testing.T) {
 func TestAHandoverWaitsForWritesUnderWay(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	c, gates := gatedCluster(t, 5, noBackgroundWrites)
+	c, gates := gatedCluster(t, 5, nil)
 	place := c.AwaitLeader()
 	leader, ahead := c.Nodes[place], c.Nodes[(place+1)%5]
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
@@ -297,7 +298,7 @@ func (g *gate) StoreLogs(logs []*raft.Log) error {
 	if failure != nil {
 		return failure
 	}
-	if held != nil {
+	if held != nil && slices.ContainsFunc(logs, isNoRecord) {
 		select {
 		case waiting <- struct{}{}:
 		default:
@@ -307,9 +308,12 @@ func (g *gate) StoreLogs(logs []*raft.Log) error {
 	return g.LogStore.StoreLogs(logs)
 }
 
-// noBackgroundWrites keeps the cluster in format 1, in which the leader does not record its members'
-// logs. The first append that reaches a gate is then the test's own write.
-func noBackgroundWrites(config *node.Config) { config.HoldFormat = 1 }
+// isNoRecord is false for the entries in which the leader records its members' logs by itself. They pass
+// a gate, so that the first append that waits there is the test's own write.
+func isNoRecord(log *raft.Log) bool {
+	entry, err := fsm.DecodeEntry(log.Data)
+	return err != nil || slices.ContainsFunc(entry.Commands, func(c fsm.Command) bool { return c.Body.Kind() != fsm.KindRecordLogs })
+}
 
 // gatedCluster starts nodes whose disks the test can hold up.
 func gatedCluster(t *testing.T, count int, change func(*node.Config)) (*nodetest.Cluster, map[string]*gate) {
@@ -335,7 +339,7 @@ func TestAStopAnswersWritesUnderWay(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("of a cluster of %d", nodes), func(t *testing.T) {
-			c, gates := gatedCluster(t, nodes, noBackgroundWrites)
+			c, gates := gatedCluster(t, nodes, nil)
 			leader := c.AwaitLeader()
 			ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
 			defer cancel()

@@ -70,7 +70,7 @@ func (b *lockedBuffer) count(part string) int {
 	return strings.Count(b.text.String(), part)
 }
 
-func startCompany(t *testing.T, nodes int, format uint32) *company {
+func startCompany(t *testing.T, nodes int) *company {
 	s, secure := newSecured(t, 24*time.Hour)
 	c := &company{secured: s, issuer: issuertest.Start(t)}
 	for role := registry.RoleOperator; role.Known(); role++ {
@@ -80,17 +80,11 @@ func startCompany(t *testing.T, nodes int, format uint32) *company {
 	}
 	s.Cluster = nodetest.StartWithFixedLeader(t, nodes, func(config *node.Config) {
 		secure(config)
-		config.Clock, config.HoldFormat = &c.clock, format
+		config.Clock = &c.clock
 		config.Logger = slog.New(slog.NewMultiHandler(config.Logger.Handler(), slog.NewTextHandler(&c.log, nil)))
 		config.Issuers = []oidc.Issuer{{Alias: "corp", URL: c.issuer.URL, Audience: issuertest.Audience, GroupsClaim: []string{"groups"}, RootCAs: c.issuer.RootCAs(), Rules: c.rules}}
 	})
 	c.operator = s.dial(t, 0, s.with(t, "root", certs.RoleOperator))
-	nodetest.Eventually(t, "the cluster has its format", func() error {
-		if c.position(t).Format != format {
-			return errors.New("not yet")
-		}
-		return nil
-	})
 	return c
 }
 
@@ -130,7 +124,7 @@ func (c *company) everyNode(t *testing.T, what, idToken string, code registry.Co
 
 func TestSignIn_EveryNodeRejectsInvalidIDTokens(t *testing.T) {
 	t.Parallel()
-	c := startCompany(t, 3, rules.PeopleFormat)
+	c := startCompany(t, 3)
 	with := func(claim string, value any) string { return c.issuer.Sign(claims{"groups": "operator", claim: value}) }
 	in := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
 	parts, other := strings.Split(c.idToken("ann", "operator"), "."), strings.Split(c.idToken("ann", "observer"), ".")
@@ -167,7 +161,7 @@ func TestSignIn_EveryNodeRejectsInvalidIDTokens(t *testing.T) {
 
 func TestSignIn_RejectedIDTokenCausesNoWrite(t *testing.T) {
 	t.Parallel()
-	c := startCompany(t, 1, rules.PeopleFormat)
+	c := startCompany(t, 1)
 	revoked := c.idToken("ann", "observer")
 	wantCode(t, "revoking", c.operator.RevokePerson(t.Context(), "oidc/corp/ann", false), 0)
 	// An idle leader writes a few entries of its own, so one quiet round is the proof.
@@ -183,16 +177,6 @@ func TestSignIn_RejectedIDTokenCausesNoWrite(t *testing.T) {
 	})
 }
 
-func TestSignIn_NeedsFormat6(t *testing.T) {
-	t.Parallel()
-	c, ctx := startCompany(t, 3, rules.PeopleFormat-1), t.Context()
-	c.everyNode(t, "signing in", c.idToken("ann", "operator"), registry.CodeUnsupported)
-	wantCode(t, "blocking", c.operator.RevokePerson(ctx, "oidc/corp/ann", true), registry.CodeUnsupported)
-	must(work.Submit(ctx, c.operator, "order", nil, work.ID("order")))
-	_, err := c.operator.AppendEvent(ctx, "order", roundRequest("approve", 1, 7, "group/corp/finance"), nil)
-	wantCode(t, "a group as the approver", err, registry.CodeUnsupported)
-}
-
 func TestSignIn_WithoutIssuersIsAnInvalidToken(t *testing.T) {
 	t.Parallel()
 	caller := startSecured(t, 1).raw(t, 0).With(issuertest.Start(t).Sign(nil))
@@ -201,7 +185,7 @@ func TestSignIn_WithoutIssuersIsAnInvalidToken(t *testing.T) {
 
 func TestSignIn_HangingIssuerBlocksNobodyElse(t *testing.T) {
 	t.Parallel()
-	c := startCompany(t, 3, rules.PeopleFormat)
+	c := startCompany(t, 3)
 	c.issuer.Fault.Store(new(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })))
 	follower := c.raw(t, (c.AwaitLeader()+1)%3)
 	wantCode(t, "signing in", follower.With(c.idToken("ann", "operator")).HTTP(t.Context(), "ListQuestions", []byte("{}")), registry.CodeOverloaded)
@@ -211,7 +195,7 @@ func TestSignIn_HangingIssuerBlocksNobodyElse(t *testing.T) {
 // Covers G24.
 func TestSignIn_PeopleAndGroupsApprove(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 3, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 3), t.Context()
 	for id, approver := range map[string]string{"by-group": "group/corp/finance", "by-name": "oidc/corp/bob", "by-path": "group/corp//eu/finance"} {
 		must(work.Submit(ctx, c.operator, "order", nil, work.ID(id)))
 		must(c.operator.AppendEvent(ctx, id, roundRequest("approve", 1, 7, approver), nil))
@@ -242,7 +226,7 @@ func TestSignIn_PeopleAndGroupsApprove(t *testing.T) {
 
 func TestSignIn_AllWritesAreAudited(t *testing.T) {
 	t.Parallel()
-	c := startCompany(t, 1, rules.PeopleFormat)
+	c := startCompany(t, 1)
 	ann := c.person(t, "ann", "submitter")
 	const writes = 70 // an operator's are only counted beyond 60
 	for i := range writes {
@@ -255,7 +239,7 @@ func TestSignIn_AllWritesAreAudited(t *testing.T) {
 
 func TestSignIn_PeopleCreateNothingThatDependsOnTheirToken(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 1, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 1), t.Context()
 	ann := c.person(t, "ann", "operator")
 	must(work.Submit(ctx, ann, "order", nil, work.ID("order")))
 	_, _, tokenErr := ann.CreateToken(ctx, registry.TokenRequest{Name: "x", Role: registry.RoleApp, TTLMs: 1000})
@@ -270,7 +254,7 @@ func TestSignIn_PeopleCreateNothingThatDependsOnTheirToken(t *testing.T) {
 
 func TestSignIn_NamesStayOutOfMetricsAndFindings(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 1, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 1), t.Context()
 	idToken := c.idToken("ann@example.com", "operator")
 	wantCode(t, "pausing", c.raw(t, 0).With(idToken).HTTP(ctx, "PauseLimit", []byte(`{"target":{"key":"api"}}`)), 0)
 	status, metrics := c.get(t, 0, "/metrics", idToken)
@@ -300,7 +284,7 @@ func (c *company) watch(t *testing.T, idToken string) func() error {
 
 func TestSignIn_BlockEndsAccessOnEveryNode(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 3, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 3), t.Context()
 	idToken := c.idToken("ann", "operator")
 	c.everyNode(t, "before the block", idToken, 0)
 	end := c.watch(t, idToken)
@@ -328,7 +312,7 @@ func (c *company) catchUp(ctx context.Context) {
 
 func TestSignIn_RulesDecideAgainWithin15Minutes(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 1, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 1), t.Context()
 	idToken := c.idToken("ann", "observer")
 	stored := func() registry.Token {
 		c.everyNode(t, "a call", idToken, 0)
@@ -356,7 +340,7 @@ func TestSignIn_RulesDecideAgainWithin15Minutes(t *testing.T) {
 
 func TestSignIn_RenewsThroughAFollower(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 3, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 3), t.Context()
 	follower := c.raw(t, (c.AwaitLeader()+1)%3).With(c.idToken("ann", "observer"))
 	endAfterCall := func() uint64 {
 		nodetest.Eventually(t, "the follower accepts the ID token", func() error { return follower.HTTP(ctx, "ListQuestions", []byte("{}")) })
@@ -379,7 +363,7 @@ func TestSignIn_RenewsThroughAFollower(t *testing.T) {
 
 func TestSignIn_TokenThatEndsWithItsIDTokenIsNotRenewed(t *testing.T) {
 	t.Parallel()
-	c := startCompany(t, 1, rules.PeopleFormat)
+	c := startCompany(t, 1)
 	idToken := c.issuer.Sign(claims{"groups": "observer", "exp": time.Now().Unix() + 100})
 	c.everyNode(t, "two calls", idToken, 0)
 	if signIns := c.log.count(`msg="signed in"`); signIns != 1 {
@@ -392,7 +376,7 @@ func TestSignIn_TokenThatEndsWithItsIDTokenIsNotRenewed(t *testing.T) {
 // A person has only eight stored tokens, so these sign-ins replace each other.
 func TestSignIn_ConcurrentSignInsOfOnePerson(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 3, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 3), t.Context()
 	c.everyNode(t, "fetching the keys", c.idToken("ann", "operator"), 0)
 	var calls sync.WaitGroup
 	for i := range 30 {
@@ -414,7 +398,7 @@ func TestSignIn_ConcurrentSignInsOfOnePerson(t *testing.T) {
 
 func TestSignIn_TokenReplacedDuringACall(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCompany(t, 1, rules.PeopleFormat), t.Context()
+	c, ctx := startCompany(t, 1), t.Context()
 	n, idToken := c.Nodes[0], c.idToken("ann", "operator")
 	c.everyNode(t, "the first sign-in", idToken, 0)
 	caller := rules.CallerWith(n.LastTokenOf(idToken))

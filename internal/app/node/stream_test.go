@@ -42,11 +42,8 @@ type streamer struct {
 }
 
 func newStreamer(t *testing.T, c *client.Client, id string) *streamer {
-	nodetest.Eventually(t, "the cluster has streams", func() error {
-		must(work.Submit(t.Context(), c, "agent", nil, work.ID(id)))
-		_, err := c.CreateStreamToken(t.Context(), id, "out", 0)
-		return err
-	})
+	must(work.Submit(t.Context(), c, "agent", nil, work.ID(id)))
+	must(c.CreateStreamToken(t.Context(), id, "out", 0))
 	return &streamer{t: t, c: c, lease: must(c.Claim(t.Context(), id, client.LocalOwner("test"), time.Minute))}
 }
 
