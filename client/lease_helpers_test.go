@@ -78,9 +78,6 @@ func (n *leaseNode) respond(ctx context.Context, request proto.Message) (proto.M
 	if special != nil {
 		return special(ctx, request)
 	}
-	if _, queues := request.(*pb.AcquireLockRequest); queues { // as a node of 0.6.0
-		return nil, registry.AnswerInfo{}, failure(registry.CodeUnsupported)
-	}
 	return n.agree(request), registry.AnswerInfo{}, nil
 }
 

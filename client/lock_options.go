@@ -29,7 +29,6 @@ func WithOwnerName(name string) LeaseOption {
 
 // WithTemporary makes [Lock] create a lock that the cluster deletes once it has been free for 10 s, for a
 // name such as that of an order. Fencing tokens still only grow. An existing lock stays as it is.
-// It needs storage format 7, and otherwise Lock returns [registry.ErrUnsupported].
 func WithTemporary() LeaseOption { return func(o *leaseOptions) { o.lock.temporary = true } }
 
 // WithKind sets the kind under which [Lock] creates a missing lock, for a token that is limited to some
@@ -38,7 +37,7 @@ func WithKind(kind string) LeaseOption { return func(o *leaseOptions) { o.lock.k
 
 // WithSlots makes [Lock] a semaphore with up to [registry.MaxLockSlots] holders. Each holds one slot, which
 // is a lock of its own: see [Lease.Slot]. Fencing tokens compare only within a slot, and a semaphore does
-// not exclude the plain lock of the same name. A cluster before 0.7 returns [registry.ErrUnsupported].
+// not exclude the plain lock of the same name.
 func WithSlots(slots int) LeaseOption { return func(o *leaseOptions) { o.lock.slots = &slots } }
 
 func (o lockOptions) check() error {

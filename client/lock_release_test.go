@@ -30,8 +30,6 @@ type lockCluster struct {
 	// failsAfterGrant loses the quorum between a grant and its response.
 	failsAfterGrant atomic.Bool
 	releases        atomic.Int64
-	// queues is unset for a cluster of 0.6.0.
-	queues atomic.Bool
 }
 
 func withLockCluster(t *testing.T, name string, test func(*testing.T, *lockCluster)) {
@@ -58,27 +56,21 @@ func (l *lockCluster) apply(ctx context.Context, request proto.Message) (proto.M
 		return nil, failure(registry.CodeNoLeader)
 	}
 	switch request := request.(type) {
-	case *pb.RegisterProcessRequest:
-		registration, _ := wire.RegisterProcessArguments(request)
-		record, err := l.RegisterProcess(ctx, registration)
-		return wire.RegisterProcessResponse(record), err
 	case *pb.GetProcessLeaseRequest:
 		lease, err := l.GetProcessLease(ctx, request.GetProcessId())
 		return wire.GetProcessLeaseResponse(lease), err
 	case *pb.ClaimProcessLeaseRequest:
 		id, owner, ttlMs, _ := wire.ClaimProcessLeaseArguments(request)
 		outcome, err := l.ClaimProcessLease(ctx, id, owner, ttlMs)
-		if err == nil && l.failsAfterGrant.Swap(false) {
+		return wire.ClaimProcessLeaseResponse(outcome), err
+	case *pb.AcquireLockRequest:
+		call, _ := wire.AcquireLockArguments(request)
+		outcome, err := l.AcquireLock(ctx, call)
+		if outcome.Acquired != nil && l.failsAfterGrant.Swap(false) {
 			l.noQuorum.Store(true)
 			err = lostMessage()
 		}
-		return wire.ClaimProcessLeaseResponse(outcome), err
-	case *pb.AcquireLockRequest:
-		if l.queues.Load() {
-			call, _ := wire.AcquireLockArguments(request)
-			outcome, err := l.AcquireLock(ctx, call)
-			return wire.AcquireLockResponse(outcome), err
-		}
+		return wire.AcquireLockResponse(outcome), err
 	case *pb.RenewProcessLeaseRequest:
 		return &pb.RenewProcessLeaseResponse{Lease: request.GetLease()}, nil
 	case *pb.CompleteProcessLeaseRequest:
@@ -125,23 +117,6 @@ func TestLock_HasAHolderSoonAfterAnOutage(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestLock_JoinsTheQueueAfterAnUpgrade(t *testing.T) {
-	withLockCluster(t, "within a few seconds", func(t *testing.T, l *lockCluster) {
-		holder := mustLock(t, l.dial())
-		granted := joinQueue(t.Context(), t, l.dial())
-		time.Sleep(ttl)
-		l.queues.Store(true)
-		time.Sleep(6 * time.Second)
-		page, err := l.ListLocks(t.Context(), registry.LockFilter{}, registry.PageRequest{})
-		if err != nil || page.Items[0].WaiterCount != 1 {
-			t.Errorf("the locks are %+v, %v", page.Items, err)
-		}
-		mustSucceed(t, holder.Release(t.Context()))
-		<-granted
-		time.Sleep(time.Second) // until the registry's timer has noticed that no call waits
-	})
 }
 
 func TestLock_ReleasesInTheBackground(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 func mustLock(t *testing.T, r registry.Registry, opts ...LeaseOption) *Lease {
@@ -40,7 +41,7 @@ func (r submitsAfterRead) GetProcess(ctx context.Context, id string) (registry.P
 	return record, err
 }
 
-// prefixesLocks overrides only the calls with which Lock has always named its lock.
+// prefixesLocks overrides only the calls with which a polling Lock names its lock.
 type prefixesLocks struct{ *faultyRegistry }
 
 func (r prefixesLocks) RegisterProcess(ctx context.Context, lock registry.ProcessRegistration) (registry.ProcessRecord, error) {
@@ -202,13 +203,13 @@ func TestLock(t *testing.T) {
 
 func TestLock_WarnsOnceOfAnOutage(t *testing.T) {
 	var log strings.Builder
-	var reads atomic.Int32
+	var calls atomic.Int32
 	n := newLeaseNode(t)
-	n.on(&pb.GetProcessLeaseRequest{}, func(context.Context, proto.Message) (proto.Message, registry.AnswerInfo, error) {
-		if reads.Add(1) <= 3 {
-			return nil, registry.AnswerInfo{}, failure(registry.CodeNoLeader)
+	n.on(&pb.AcquireLockRequest{}, func(context.Context, proto.Message) (proto.Message, registry.AnswerInfo, error) {
+		if calls.Add(1) <= 3 {
+			return nil, registry.AnswerInfo{}, lostMessage() // which a client without sessions does not retry
 		}
-		return &pb.GetProcessLeaseResponse{}, registry.AnswerInfo{}, nil
+		return wire.AcquireLockResponse(registry.LockOutcome{Acquired: &n.granted}), registry.AnswerInfo{}, nil
 	})
 	mustLock(t, n.client(t, WithRetryTimeout(0), WithLogger(slog.New(slog.NewTextHandler(&log, nil)))))
 	if strings.Count(log.String(), "failed to acquire lock") != 1 {

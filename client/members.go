@@ -40,27 +40,25 @@ func isRejection(err error) bool {
 	return answered || !slices.Contains([]codes.Code{codes.OK, codes.Canceled, codes.Unavailable}, status.Code(err))
 }
 
-// probeInBackground probes a node, unless that is already in flight. It calls inVain if the node
-// responds without the members.
-func (c *Client) probeInBackground(to *target, inVain func()) {
+// probeInBackground probes a node, unless that is already in flight. It calls rejected if the node
+// or a gateway rejects the probe.
+func (c *Client) probeInBackground(to *target, rejected func()) {
 	if c.options.anonymous() || to.probing.Swap(true) {
 		return
 	}
 	go func() {
 		defer to.probing.Store(false)
-		answer, err := c.probe(c.ctx, to, c.options.attemptTimeout)
-		if isRejection(err) || err == nil && answer.MembersHash == 0 {
-			inVain()
+		if _, err := c.probe(c.ctx, to, c.options.attemptTimeout); isRejection(err) {
+			rejected()
 		}
 	}()
 }
 
-// checkMembers fetches the members if a response shows that they have changed. Nodes up to 0.6.0
-// send the hash 0.
+// checkMembers fetches the members if a response shows that they have changed. The hash is 0 if
+// the node knows no members.
 func (c *Client) checkMembers(from *target, hash uint32) {
 	if hash != 0 && hash != c.targets.membersHash.Load() {
-		// A gateway that forbids the probe must not get one after every call, nor an older follower
-		// that relays the leader's hash.
+		// A gateway that forbids the probe must not get one after every call.
 		c.probeInBackground(from, func() { c.targets.membersHash.Store(hash) })
 	}
 }

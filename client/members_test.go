@@ -128,24 +128,22 @@ func TestMembers_LearnedAddresses(t *testing.T) {
 	})
 }
 
-func TestMembers_UselessProbeIsNotRepeated(t *testing.T) {
-	for name, probeErr := range map[string]error{"Gateway": status.Error(codes.PermissionDenied, "not on the list"), "ReleasedFollower": nil} {
-		sockettest.RunSimulated(t, name, func(t *testing.T) {
-			node := newFakeNode(t, func(_ context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
-				if _, isProbe := request.(*pb.DurabilityTierRequest); isProbe {
-					return responseTo(request), registry.AnswerInfo{}, probeErr
-				}
-				return responseTo(request), registry.AnswerInfo{LeaderID: "n1", MembersHash: 7}, nil
-			})
-			c := mustDial(t, []string{node.addr})
-			mustCall(t, c, writeCall)
-			awaitMembersHash(t, c, 7)
-			for range 10 {
-				mustCall(t, c, writeCall)
+func TestMembers_RejectedProbeIsNotRepeated(t *testing.T) {
+	sockettest.RunSimulated(t, "Gateway", func(t *testing.T) {
+		node := newFakeNode(t, func(_ context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
+			if _, isProbe := request.(*pb.DurabilityTierRequest); isProbe {
+				return nil, registry.AnswerInfo{}, status.Error(codes.PermissionDenied, "not on the list")
 			}
-			if n := node.probes(); n != 1 {
-				t.Errorf("%d probes, want 1", n)
-			}
+			return responseTo(request), registry.AnswerInfo{LeaderID: "n1", MembersHash: 7}, nil
 		})
-	}
+		c := mustDial(t, []string{node.addr})
+		mustCall(t, c, writeCall)
+		awaitMembersHash(t, c, 7)
+		for range 10 {
+			mustCall(t, c, writeCall)
+		}
+		if n := node.probes(); n != 1 {
+			t.Errorf("%d probes, want 1", n)
+		}
+	})
 }

@@ -18,7 +18,7 @@ const (
 // reconnectIfFailed replaces the connection of the current address, if the failover has come back to
 // one that has just failed. The address may be a load balancer's, and then only a new connection
 // reaches another node. Keepalive pings would not do: a node that is cut off from its peers answers
-// them, and released nodes disconnect a client that sends them often. The caller holds the lock.
+// them, and nodes disconnect a client that sends them often. The caller holds the lock.
 func (t *targets) reconnectIfFailed() {
 	old := t.given[t.current]
 	if old == t.leader || time.Since(old.failedAt) > recentFailure || time.Since(t.reconnectedAt) < reconnectInterval {

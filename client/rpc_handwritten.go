@@ -47,7 +47,11 @@ func (c *Client) CheckFence(ctx context.Context, processID string, fencingToken 
 //	…
 //	lease := answers[2].Claim.Acquired
 func (c *Client) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
-	request, err := c.batchRequest(operations)
+	encode := wire.CompactBatchRequest
+	if !c.options.pipeline { // a user's interceptors expect whole registrations, without templates
+		encode = wire.BatchRequest
+	}
+	request, err := encode(operations)
 	if err != nil {
 		return nil, err
 	}

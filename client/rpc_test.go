@@ -57,9 +57,6 @@ func TestEveryMethodSendsItsArgumentsAndReadsItsAnswer(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			wire.SetSession(m.sent, wire.SessionStampToPB(stamp))
 			wire.SetReadLevel(m.sent, pb.ReadLevel_READ_LEVEL_STALE)
-			if claim, ok := m.sent.(*pb.ClaimNextRequest); ok {
-				claim.DerivesKeys, claim.IsolateCrashes = false, false // they are sent as metadata
-			}
 			node.setAnswer(func(context.Context, proto.Message) (proto.Message, registry.AnswerInfo, error) {
 				return m.answer, registry.AnswerInfo{}, nil
 			})

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file waits for a lock with the calls that every release has.
+// This file waits for a lock with only the calls of [registry.Registry], which a wrapper may override.
 
 // poll claims the lease if a read finds it available, because even a rejected claim is a write.
 func (w *Waiter) poll(ctx context.Context) error {
