@@ -115,7 +115,8 @@ func (w *Worker) checkRequests(ctx context.Context, a *attempt) error {
 	if a.stopRequests().Cancel != nil {
 		return nil
 	}
-	// Before storage format 3, only an event shows the request. Counting spares most jobs a read of their log.
+	// A request that was stored before format 3 has only its event. Counting spares most jobs a read
+	// of their log.
 	count, err := w.registry.CountEventsThrough(ctx, record.ID, registry.EventCancelRequested, math.MaxUint64)
 	if err != nil || count == 0 {
 		return err

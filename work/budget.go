@@ -23,17 +23,17 @@ func unitsOf(amounts []registry.Amount) Units { return Units(journal.UnitsOf(amo
 
 // Budget caps what the steps of the job and of the children that it spawns may spend, [Detached] ones
 // too. A step whose [StepEstimate] does not fit fails with [registry.FailureBudgetExhausted]. A child with
-// a budget of its own is also under its parent's. It needs a cluster with storage format 4.
+// a budget of its own is also under its parent's.
 func Budget(total Units) Option { return jobs.Options{Budget: total.amounts()}.Apply }
 
 // WaitForBudget makes a step that exhausts the job's [Budget] wait for [RaiseBudget] instead of failing.
 func WaitForBudget() Option { return jobs.Options{WaitForBudget: new(true)}.Apply }
 
 // CancelOverBudget cancels the job when reported usage overdraws its [Budget], as that of a step without
-// a [StepEstimate] can. Otherwise the job only gets a warning. It needs a cluster with storage format 5.
+// a [StepEstimate] can. Otherwise the job only gets a warning.
 func CancelOverBudget() Option { return jobs.Options{CancelOverBudget: new(true)}.Apply }
 
-// LockBudget lets only an operator raise the job's [Budget]. It needs a cluster with storage format 5.
+// LockBudget lets only an operator raise the job's [Budget].
 func LockBudget() Option { return jobs.Options{LockBudget: new(true)}.Apply }
 
 // RaiseBudget adds to the [Budget] of a job, or to the nearest one that it shares. The job may have

@@ -17,7 +17,7 @@ type answerCheck struct {
 	typ reflect.Type
 	// schema replaces the one that is derived from the type.
 	schema registry.JSON
-	// lenient is for the released calls, whose callers may rely on zero values for omitted fields.
+	// lenient is for calls whose callers may rely on zero values for omitted fields. A strict job ignores it.
 	lenient bool
 }
 

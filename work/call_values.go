@@ -26,7 +26,7 @@ func (c *baseCall) encodeResult(s *stepFunction, value any, declared reflect.Typ
 		return text, err
 	}
 	if !s.transactional {
-		altered.Wrong = false // 0.3.0 has accepted such a result, but had no SQL steps
+		altered.Wrong = false // the step's effect has happened, and only a transaction can be rolled back
 	}
 	if err := c.handler.tolerate(fmt.Sprintf("the result of step %q", s.path), altered); err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (h *handlerRun) tolerate(subject string, altered *valuecheck.Alteration) er
 }
 
 // decodeInput keeps the numbers in interface values exact if the handler has a version. Other handlers
-// may expect the float64 that 0.3.0 gave them.
+// get the float64 of [encoding/json].
 func decodeInput[In any](a *attempt, text registry.JSON) (in In, err error) {
 	t := reflect.TypeFor[In]()
 	generated := valuecheck.GeneratedIn(t, text) // first, because an UnmarshalJSON may change text
@@ -160,7 +160,7 @@ func (a *attempt) suspectRenaming(subject string, t reflect.Type, text registry.
 func (a *attempt) reportRenaming(message string) {
 	if check := a.worker.checking; check != nil {
 		check.observed.Renamed = message
-	} else if a.worker.dryRun != nil && rules.Strict(&a.Process) { // a replay test that passed in 0.3.0 must still pass
+	} else if a.worker.dryRun != nil && rules.Strict(&a.Process) { // a lenient job would only get a warning
 		a.worker.dryRun.Renamed(message)
 	}
 }

@@ -21,7 +21,7 @@ var ErrContinueAsNew = errors.New("job continues as new")
 // job that has been canceled does not continue. Its open questions are withdrawn.
 //
 // The call must not be inside a step, [Go] or an item of [Map], and the attached children must have
-// finished. Otherwise the job fails with [FailureInvalidStep]. It needs a cluster with storage format 4.
+// finished. Otherwise the job fails with [FailureInvalidStep].
 //
 // # In a plain job
 //

@@ -32,7 +32,7 @@ var impliedErrors = []error{errFinal, context.Canceled, context.DeadlineExceeded
 
 // chainOf describes an error for a later stand-in.
 func chainOf(err error) (chain []journal.Link) {
-	// Released versions never looked into the error, so a nil pointer in it must do no harm.
+	// A nil pointer in the error must not make Step panic.
 	defer func() { _ = recover() }()
 	tree := errorTree(err)
 	for _, wrapped := range tree[:min(len(tree), maxLinks)] {

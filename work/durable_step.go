@@ -111,20 +111,19 @@ func (e *StepError) Is(target error) bool { return target == ErrNoAnswer && e.Co
 
 // StepLimitKeys subjects each run of the step to the concurrency limits, rates and pauses of up to
 // [registry.MaxLimitKeys] keys, which it shares with the jobs that have those [LimitKeys]. A step that has
-// to wait for more than a moment suspends its job. It needs a cluster with storage format 4.
+// to wait for more than a moment suspends its job.
 func StepLimitKeys(keys ...string) StepOption {
 	return func(o *stepOptions) { o.permit.LimitKeys = append(o.permit.LimitKeys, keys...) }
 }
 
 // StepEstimate reserves units before each run of the step, in the job's [Budget] and in the unit rates of
 // its [StepLimitKeys]. The run is charged the estimate unless it calls [ReportUsage], even if it fails or
-// its worker dies. It needs a cluster with storage format 4.
+// its worker dies.
 func StepEstimate(estimate Units) StepOption {
 	amounts := estimate.amounts()
 	return func(o *stepOptions) { o.permit.Estimate = amounts }
 }
 
 // StepOnce makes the step run at most once. Any error is final, and its function cannot make steps or wait.
-// After a crash, a lost lease or its [StepTimeout], it fails with [registry.FailureOutcomeUnknown]. It needs
-// a cluster with storage format 4.
+// After a crash, a lost lease or its [StepTimeout], it fails with [registry.FailureOutcomeUnknown].
 func StepOnce() StepOption { return func(o *stepOptions) { o.permit.Once = true } }

@@ -131,10 +131,8 @@ func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, a
 	if err != nil {
 		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", r.path, err)))
 	}
-	if stored.Validated || stored.Approvers != nil {
-		if err := c.checkEnforced(ctx, stored); err != nil {
-			return nil, err
-		}
+	if err := c.checkEnforced(stored); err != nil {
+		return nil, err
 	}
 	start := jobs.NewRound(r.path, r.n, stored)
 	return start, c.recordStart(ctx, start)

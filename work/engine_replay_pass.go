@@ -43,8 +43,8 @@ type pass struct {
 	// askedToContinue is set once [ContinueAsNew] has returned its request.
 	askedToContinue bool
 
-	// hasNamedCalls is set once the handler has made a call that is not deprecated. Until then it is
-	// suspended exactly as released versions do it.
+	// hasNamedCalls is set once the handler has made a call that is not deprecated. Until then, a wait
+	// cancels the steps of other goroutines.
 	hasNamedCalls bool
 	// beyond is set when the handler passes the point at which the previous attempt stopped, and
 	// concurrent once two of its calls have overlapped.

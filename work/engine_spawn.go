@@ -67,7 +67,7 @@ func (r *plainRun) spawn(ctx context.Context, name, kind string, input any, opts
 	}
 	f.verify = func(c *call, outcome *journal.Entry) error {
 		if outcome != nil && !rules.Strict(&r.Process) {
-			return nil // 0.3.0 has let a job use the result of a child whose kind was renamed since
+			return nil // a lenient job may use the result of a child whose kind was renamed since
 		}
 		return c.checkChildKind(f.path, kind)
 	}
@@ -144,9 +144,6 @@ func (p *pass) registerPending(ctx context.Context) error {
 				break
 			}
 			written, err := p.run.recordSome(ctx, p.pending)
-			if errors.Is(err, registry.ErrUnsupported) && journal.DowngradeCompensating(p.pending) {
-				continue
-			}
 			p.endSpawns(p.pending[:written], nil)
 			p.pending, p.pendingBytes = p.pending[written:], 0
 			if err != nil {

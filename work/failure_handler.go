@@ -13,7 +13,7 @@ import (
 
 // OnFailure names the job's failure handler: each time the job fails permanently, times out or is
 // abandoned, the cluster creates one job of that kind for [HandleFailure]. A cancellation creates none.
-// The caller must be allowed to submit the kind. It needs a cluster with storage format 5.
+// The caller must be allowed to submit the kind.
 func OnFailure(kind string) Option { return jobs.Options{OnFailure: &kind}.Apply }
 
 // FailedJob is what a failure handler learns of the job that has failed.

@@ -58,8 +58,8 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 // [*Failure] of each, and the results of the others are still returned.
 //
 // Submit the jobs inside a [Do], with [SubmitAll] and [CausedBy], and return only their IDs from it.
-// The handler is then replayed once, however many there are. For other jobs, and before the cluster
-// has storage format 3, it may be replayed once for each. [Spawn] and [All] are simpler and faster.
+// The handler is then replayed once, however many there are. For other jobs, it may be replayed
+// once for each. [Spawn] and [All] are simpler and faster.
 //
 // Errors: [ErrWaiting], [*Failure], [registry.ErrNotFound].
 func AwaitChildren[T any](ctx context.Context, run *Run, ids ...string) ([]T, error) {

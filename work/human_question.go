@@ -118,13 +118,13 @@ type Prompt struct {
 	// Schema is the JSON Schema of the answer, from which the console draws a form. By default it is derived
 	// from the answer's type.
 	Schema registry.JSON
-	// Validate makes the cluster reject an answer that does not match the schema. It needs storage format 4.
+	// Validate makes the cluster reject an answer that does not match the schema.
 	Validate bool
 	// Send is as for [Question].
 	Send func(ctx context.Context, number uint64) error
 	// Approvers, unless nil, has the full names of the 1 to 32 people, groups or credentials that may
-	// answer, such as "oidc/corp/ann", "group/corp/finance" or "token/finance". It needs storage format 5,
-	// or 6 for people and groups, and TLS, `holdfast dev --answer-as` or worktest.AnswerAs.
+	// answer, such as "oidc/corp/ann", "group/corp/finance" or "token/finance". It needs TLS,
+	// `holdfast dev --answer-as` or worktest.AnswerAs.
 	Approvers []string
 }
 

@@ -64,7 +64,7 @@ type Job struct {
 	// it.
 	Progress registry.JSON
 	// View says whether the job is queued, running or waiting, on which worker, and for what. Only
-	// [Status], [Watch] and [List] set it, and not with an older cluster.
+	// [Status], [Watch] and [List] set it.
 	View *registry.ProcessView `json:",omitempty"`
 }
 
@@ -82,7 +82,7 @@ func jobOf(record registry.ProcessRecord) Job {
 		job.Input, job.LargeInput = nil, record.LargeInput
 	}
 	if job.State.Terminal() {
-		// Older nodes tell only when the record was last changed.
+		// A custom registry may tell only when the record was last changed.
 		job.EndedAt = timeOf(cmp.Or(record.EndedAtMs, record.UpdatedAtMs))
 	}
 	if record.FirstStarted != nil {
@@ -128,7 +128,7 @@ func Status(ctx context.Context, r registry.Registry, id string) (Job, error) {
 		job.Progress = job.View.Progress
 		return job, nil
 	}
-	job.Progress, err = lastProgress(ctx, r, id)
+	job.Progress, err = lastProgress(ctx, r, id) // a custom registry may have no views
 	return job, err
 }
 

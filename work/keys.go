@@ -12,8 +12,7 @@ import (
 
 // Unique allows at most one unfinished job of the kind with this key. If there is one, [Submit]
 // creates nothing and returns that job, with [Job.Duplicate] set. The new input is discarded. Like
-// [Debounce] and [Serial], it needs a cluster with storage format 3, and a key of at most
-// [registry.MaxKeyBytes].
+// [Debounce] and [Serial], it needs a key of at most [registry.MaxKeyBytes].
 func Unique(key string) Option {
 	return jobs.Options{Unique: &registry.UniqueKey{Key: key}}.Apply
 }

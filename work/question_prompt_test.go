@@ -4,12 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -397,6 +400,23 @@ func TestQuestion_DuplicateJSONNames(t *testing.T) {
 		}
 		check(t, s.answer(question.Number, resolved{Approved: "yes", Tagged: 5}))
 		s.completes("map[Approved:yes Cents:5]")
+	})
+}
+
+func TestQuestionWith_ValidationNeedsARegistryWithQuestions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &scenario{T: t, r: struct{ work.Registry }{memory.New()}}
+		w := work.NewWorker(s.r, work.WithLogger(slog.New(slog.DiscardHandler)))
+		s.setup(asking[bool](work.Prompt{Validate: true}))(w)
+		submit(t, s.r, "job", nil, work.Attempts(1))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		check(t, w.Run(ctx))
+		job, err := work.Status(t.Context(), s.r, "job")
+		check(t, err)
+		if job.Code != work.FailureUnsupported {
+			t.Errorf("the job is %v with the code %q", job.State, job.Code)
+		}
 	})
 }
 

@@ -87,3 +87,18 @@ func TestReplay_StopsWhereTheJobWouldResume(t *testing.T) {
 	}
 	s.did("")
 }
+
+// The registry of a replay stores no schedules, and the setup is usually that of the real worker.
+func TestReplay_IgnoresSchedules(t *testing.T) {
+	handler := func(ctx context.Context, s script) (any, error) { return nil, s.do(ctx, "a", nil) }
+	var history []byte
+	play(t, handler, func(s *scenario) {
+		s.completes("<nil>")
+		history = s.history()
+	})
+	report := worktest.Replay(t, history, func(w *work.Worker) {
+		new(scenario).setup(handler)(w)
+		work.Schedule(w, "nightly", "0 3 * * *", "job", nil)
+	})
+	check(t, report.Err())
+}

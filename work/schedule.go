@@ -39,6 +39,9 @@ const (
 // reports invalid arguments. Every worker may declare the same schedule: each run creates one job,
 // whose ID is the name and the scheduled time, as in "report-20260131T030000Z".
 //
+// The worker's registry must implement [registry.Schedules], and the input and options may have at
+// most [registry.MaxScheduleBytes]. Otherwise Run returns an error.
+//
 // Workers declare their schedules to the cluster, and the cluster creates the jobs. While no
 // worker is running, one job waits and later runs are missed. A changed expression or input takes
 // effect as soon as one worker declares it.
@@ -94,7 +97,7 @@ func SetSchedule(ctx context.Context, r Registry, spec ScheduleSpec) error {
 	}
 	schedules, ok := r.(registry.Schedules)
 	if !ok {
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "registry"}, "this registry does not support schedules")
+		return schedulesUnsupported(r)
 	}
 	_, err = schedules.SetSchedule(ctx, s.Spec())
 	return err

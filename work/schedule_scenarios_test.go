@@ -135,9 +135,6 @@ func TestSchedule_AcrossDeploysAndOutages(t *testing.T) {
 			check(s.t, s.RemoveSchedule(s.t.Context(), s.key()))
 			s.release(day, daily("0 5 * * *", "worker"))
 		}, "1 04:00 operator, 2 05:00 worker"},
-		{"its input is too large for a schedule, but not for a job", func(s *story) {
-			s.release(day, daily("0 3 * * *", strings.Repeat("x", registry.MaxScheduleBytes)))
-		}, "1 03:00 xxxxxxxxxx"},
 		{"its jobs take longer than the time between them, and are skipped", func(s *story) {
 			spec := daily("0 1,2,3,4 * * *", "x")
 			spec.Overlap, s.takes = registry.OverlapSkip, 90*time.Minute

@@ -2,6 +2,7 @@ package work_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -22,16 +23,8 @@ type scheduled struct {
 	*memory.Registry
 	t   *testing.T
 	ran []string
-	// isOlder tells that the registry keeps no schedules.
-	isOlder bool
 	// away makes every call fail.
 	away atomic.Bool
-}
-
-// older is a registry that keeps no schedules, as before there were any.
-type older struct {
-	work.Registry
-	registry.Pruning
 }
 
 func (s *scheduled) failure() error {
@@ -39,13 +32,6 @@ func (s *scheduled) failure() error {
 		return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "made up")
 	}
 	return nil
-}
-
-func (s *scheduled) RegisterProcess(ctx context.Context, r registry.ProcessRegistration) (registry.ProcessRecord, error) {
-	if err := s.failure(); err != nil {
-		return registry.ProcessRecord{}, err
-	}
-	return s.Registry.RegisterProcess(ctx, r)
 }
 
 func (s *scheduled) DeclareSchedule(ctx context.Context, d registry.ScheduleDeclaration) (registry.ScheduleRecord, error) {
@@ -72,20 +58,13 @@ func (s *scheduled) ListNonTerminal(ctx context.Context, page registry.PageReque
 // work runs a worker with a schedule for a time.
 func (s *scheduled) work(spec string, d time.Duration) {
 	s.t.Helper()
-	s.workOver(s.seen(), spec, d)
+	s.workOver(s, spec, d)
 }
 
-// seen is the registry as workers see it.
-func (s *scheduled) seen() work.Registry {
-	if s.isOlder {
-		return older{s, s}
-	}
-	return s
-}
-
-func (s *scheduled) workOver(r work.Registry, spec string, d time.Duration) {
+func (s *scheduled) workOver(r work.Registry, spec string, d time.Duration, opts ...work.WorkerOption) {
 	s.t.Helper()
-	w := work.NewWorker(r, work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
+	defaults := []work.WorkerOption{work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler))}
+	w := work.NewWorker(r, append(defaults, opts...)...)
 	work.Handle(w, "report", func(_ context.Context, run *work.Run, _ any) (any, error) {
 		s.ran = append(s.ran, strings.TrimPrefix(run.ID(), "report-20000"))
 		return nil, nil
@@ -108,15 +87,11 @@ func (s *scheduled) mustHaveRun(want ...string) {
 	s.ran = nil
 }
 
-// inBubble runs a test at midnight UTC of 2000-01-01, and lets time pass at once. It does so on a
-// registry that keeps schedules, and on an older one.
+// inBubble runs a test at midnight UTC of 2000-01-01, and lets time pass at once.
 func inBubble(t *testing.T, name string, test func(t *testing.T, s *scheduled)) {
-	for _, isOlder := range []bool{false, true} {
-		way := map[bool]string{false: name, true: name + ", on an older cluster"}[isOlder]
-		t.Run(way, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, &scheduled{Registry: memory.New(), t: t, isOlder: isOlder}) })
-		})
-	}
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, &scheduled{Registry: memory.New(), t: t}) })
+	})
 }
 
 func TestSchedule_MissedRuns(t *testing.T) {
@@ -151,10 +126,6 @@ func TestSchedule_MissedRuns(t *testing.T) {
 		s.work("@every 1h", 90*time.Minute)
 		s.mustHaveRun("101T010000Z")
 		missed := []string{"101T020000Z", "101T030000Z", "101T040000Z", "101T050000Z", "101T060000Z", "101T070000Z", "101T080000Z", "101T090000Z", "101T100000Z", "101T110000Z"}
-		if s.isOlder { // nobody knows what ran before the rule's two hours
-			check(t, work.Cancel(t.Context(), s, "report-20000101T020000Z", "not needed"))
-			missed = missed[8:]
-		}
 		time.Sleep(10 * time.Hour)
 		s.work("@every 1h", time.Minute)
 		s.mustHaveRun(missed...)
@@ -167,7 +138,7 @@ func TestSchedule_MissedRuns(t *testing.T) {
 }
 
 // slowLeases is a registry whose leases cannot be read, so that sweeps hang.
-type slowLeases struct{ work.Registry }
+type slowLeases struct{ *scheduled }
 
 func (slowLeases) GetProcessLease(ctx context.Context, _ string) (*registry.ProcessLease, error) {
 	<-ctx.Done()
@@ -180,7 +151,7 @@ func TestSchedule_IsNotDelayedByALongSweep(t *testing.T) {
 		if _, err := work.Submit(t.Context(), s, "of others", nil); err != nil {
 			t.Fatal(err)
 		}
-		s.workOver(slowLeases{s.seen()}, "@every 1h", 150*time.Minute)
+		s.workOver(slowLeases{s}, "@every 1h", 150*time.Minute)
 		s.mustHaveRun("101T010000Z", "101T020000Z")
 	})
 }
@@ -188,7 +159,7 @@ func TestSchedule_IsNotDelayedByALongSweep(t *testing.T) {
 func TestSchedule_JobTimeoutCountsFromTheScheduledTime(t *testing.T) {
 	slowtest.Mark(t)
 	inBubble(t, "a limit of ten minutes", func(t *testing.T, s *scheduled) {
-		w := work.NewWorker(s.seen(), work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
+		w := work.NewWorker(s, work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
 		work.Handle(w, "report", func(_ context.Context, run *work.Run, _ any) (any, error) {
 			s.ran = append(s.ran, run.ID())
 			return nil, nil
@@ -212,7 +183,7 @@ func TestSchedule_SameName(t *testing.T) {
 	inBubble(t, "they have two kinds, and both make all jobs", func(t *testing.T, s *scheduled) {
 		var ran []string
 		for range 2 {
-			w := work.NewWorker(s.seen(), work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
+			w := work.NewWorker(s, work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
 			for _, kind := range []string{"backup", "report"} {
 				work.Handle(w, kind, func(_ context.Context, run *work.Run, _ any) (any, error) {
 					ran = append(ran, run.ID()[:len("nightly-20000101")]+" "+kind)
@@ -237,7 +208,7 @@ func TestSchedule_SameName(t *testing.T) {
 	inBubble(t, "they have one kind, and where they meet the log names both", func(t *testing.T, s *scheduled) {
 		var log strings.Builder
 		var ran []string
-		w := work.NewWorker(s.seen(), work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		w := work.NewWorker(s, work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		work.Handle(w, "report", func(_ context.Context, _ *work.Run, in string) (any, error) {
 			ran = append(ran, time.Now().UTC().Format("15:04 ")+in)
 			return nil, nil
@@ -252,6 +223,73 @@ func TestSchedule_SameName(t *testing.T) {
 		}
 		if !strings.Contains(log.String(), `first="0 3 * * *" second="0 2,3,4 * * *"`) {
 			t.Error(log.String())
+		}
+	})
+}
+
+func TestSchedule_RunFailsIfItCanNeverBeStored(t *testing.T) {
+	for name, test := range map[string]struct {
+		registry work.Registry
+		input    string
+		want     error
+		advice   string
+	}{
+		"wrapper without schedules": {struct{ work.Registry }{memory.New()}, "", registry.ErrUnsupported, "registry.Schedules"},
+		"input too large":           {memory.New(), strings.Repeat("x", registry.MaxScheduleBytes), registry.ErrTooLarge, "65536"},
+	} {
+		inBubble(t, name, func(t *testing.T, _ *scheduled) {
+			w := work.NewWorker(test.registry, work.WithLogger(slog.New(slog.DiscardHandler)))
+			work.Handle(w, "report", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
+			work.Schedule(w, "nightly", "0 3 * * *", "report", test.input)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			err := w.Run(ctx)
+			if !errors.Is(err, test.want) || !strings.Contains(err.Error(), `"nightly"`) || !strings.Contains(err.Error(), test.advice) {
+				t.Errorf("Run returned %v", err)
+			}
+		})
+	}
+}
+
+// fullOfSchedules rejects declarations until a time, as a cluster at its limit does.
+type fullOfSchedules struct {
+	*scheduled
+	until time.Time
+}
+
+func (r fullOfSchedules) DeclareSchedule(ctx context.Context, d registry.ScheduleDeclaration) (registry.ScheduleRecord, error) {
+	if time.Now().Before(r.until) {
+		return registry.ScheduleRecord{}, registry.Errorf(registry.CodeTooLarge, registry.Fields{}, "too many schedules")
+	}
+	return r.scheduled.DeclareSchedule(ctx, d)
+}
+
+func TestSchedule_RejectionIsLoggedAndRetried(t *testing.T) {
+	inBubble(t, "the cluster has too many for ten minutes", func(t *testing.T, s *scheduled) {
+		var log strings.Builder
+		r := fullOfSchedules{s, time.Now().Add(10 * time.Minute)}
+		s.workOver(r, "@every 1h", 90*time.Minute, work.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		s.mustHaveRun("101T010000Z")
+		if errs := strings.Count(log.String(), `level=ERROR msg="cluster rejected schedule`); errs == 0 || errs > 21 {
+			t.Errorf("want an error about once a minute, got:\n%s", &log)
+		}
+	})
+}
+
+func TestSchedule_WorkerWarnsOnceOfStepsInDayFields(t *testing.T) {
+	inBubble(t, "first Sunday", func(t *testing.T, s *scheduled) {
+		var log strings.Builder
+		w := work.NewWorker(s, work.WithSweepInterval(time.Minute), work.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		work.Handle(w, "report", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
+		work.Schedule(w, "first-sunday", "0 3 1-7 * */7", "report", nil)
+		work.Schedule(w, "odd-days", "0 3 */2 * *", "report", nil)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		if err := w.Run(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if text := log.String(); strings.Count(text, "other days in a crontab") != 1 || !strings.Contains(text, "schedule=first-sunday") {
+			t.Error(text)
 		}
 	})
 }

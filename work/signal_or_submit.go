@@ -17,7 +17,7 @@ import (
 // continue. While the holder of the key is being canceled, the call waits, until ctx is done.
 //
 // An [ID] belongs to this one call, and makes it safe to repeat. The input can have at most
-// [registry.MaxJSONBytes]. It needs a cluster with storage format 4.
+// [registry.MaxJSONBytes].
 //
 // Errors: those of [registry.Conversations.SignalOrRegister].
 func SignalOrSubmit(ctx context.Context, r registry.Conversations, kind, key string, input any, name string, value any, opts ...Option) (Job, error) {

@@ -43,8 +43,6 @@ func Detached() Option {
 
 // Compensating protects a child of [Spawn] that undoes other work, such as a refund: the cancellation of
 // its parent does not reach it. As after any cleanup, the parent can then be continued only with --from.
-//
-// Before storage format 4, the child is protected only until its parent has finished, so await it.
 func Compensating() Option {
 	return func(r *registry.ProcessRegistration) { parentLinkOf(r).Compensating = true }
 }

@@ -89,7 +89,7 @@ func Timeout(d time.Duration) Option {
 // CleanupTimeout gives the job d to clean up after it is canceled. Without it, a job that is canceled
 // while it waits finishes at once, and its handler never learns of it. With it, the handler is replayed
 // with a canceled context, and can run steps, children and waits under [context.WithoutCancel]. When d
-// has passed, the job finishes as cancelled anyway. It needs a cluster with storage format 3.
+// has passed, the job finishes as cancelled anyway.
 //
 // A workflow can always clean up, by default for an hour.
 func CleanupTimeout(d time.Duration) Option {

@@ -35,7 +35,7 @@ func encode(field string, value any) (registry.JSON, error) {
 // loggedLosses has the problems of each type that logLoss has reported.
 var loggedLosses sync.Map
 
-// logLoss warns of data that an argument loses. It is no error, because 0.3.0 has accepted such values.
+// logLoss warns of data that an argument loses. It is no error, because the handler may not need that data.
 func logLoss(name string, value any) {
 	lost := valuecheck.LossIn(reflect.ValueOf(value))
 	if lost == nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // HandleWorkflow registers fn as the workflow for jobs of the given kind. A workflow is a handler whose
-// branches, timeouts and cancellation replay exactly. It needs a cluster with storage format 5.
+// branches, timeouts and cancellation replay exactly.
 //
 // Between its calls, such as [Do] and [Future.Await], a workflow must be deterministic. Use [Go] or [Map]
 // instead of goroutines, [Select] instead of channels, [WithTimeout] instead of a deadline, and [Run.Now]

@@ -126,7 +126,7 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 	if err != nil {
 		return future{err: err}
 	}
-	answers.lenient = false // only released plain handlers rely on that
+	answers.lenient = false // only plain handlers rely on that
 	stored, err := prompt.encode()
 	if stored.Schema == nil {
 		stored.Schema = valuecheck.SchemaOf(answers.typ)

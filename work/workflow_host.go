@@ -72,8 +72,8 @@ func (h *workflowHost) Write(writes []journal.Write) error {
 	}
 	return h.blocking(slices.ContainsFunc(writes, isWork), func(c *baseCall) error {
 		for _, w := range writes {
-			if prompt := w.Entry.Prompt; prompt != nil && (prompt.Validated || prompt.Approvers != nil) {
-				if err := c.checkEnforced(h.ctx, prompt); err != nil {
+			if prompt := w.Entry.Prompt; prompt != nil {
+				if err := c.checkEnforced(prompt); err != nil {
 					return err
 				}
 			}

@@ -7,5 +7,5 @@
 // [Do] runs a step in a transaction that also stores its result, so that its writes happen exactly once.
 //
 // The functions whose names end in Pgx are for pgx without [database/sql]. Everything needs the tables that the
-// relay or [CreateTables] creates, and the relay needs a cluster with storage format 4.
+// relay or [CreateTables] creates.
 package worksql

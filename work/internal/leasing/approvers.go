@@ -5,8 +5,7 @@ import "context"
 type approversKey struct{}
 
 // WithApprovers returns the context for a test's worker, whose registry enforces the approvers of
-// questions while enforced returns true. Other workers learn that from the cluster's status, which
-// the in-memory registry lacks.
+// questions while enforced returns true. Otherwise only a cluster enforces them.
 func WithApprovers(ctx context.Context, enforced func() bool) context.Context {
 	return context.WithValue(ctx, approversKey{}, enforced)
 }

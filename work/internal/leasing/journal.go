@@ -129,7 +129,7 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 				events, err = jobs.ReadEvents(ctx, a.Shared.Registry, a.Process.ID, after)
 				return
 			}
-			// The job may come from an older version, or from another client.
+			// An older release or another client may have stored the job without these types.
 			if err = jobs.DeclareEventTypes(ctx, a.Shared.Registry, &a.Process); err == nil {
 				prefix, kept, err = a.readPrefix(ctx, &info, resumes)
 			}

@@ -55,16 +55,13 @@ func (c JournalCache) Forget(id string) {
 
 // logOrigin identifies an event log that only grows. A job's ID does not: the job may be continued, or
 // pruned and submitted again, and a cluster that was restored or has lost writes repeats generations.
+// The in-memory registry has neither ID, and cannot lose writes.
 type logOrigin struct {
 	clusterID string
 	// historyID also changes with every leader, which costs each job one full read.
 	historyID uint64
 	life      uint64
 }
-
-// known is false for a cluster in storage format 1, which has no history IDs. The in-memory registry
-// has neither ID, and cannot lose writes.
-func (o logOrigin) known() bool { return o.historyID != 0 || o.clusterID == "" }
 
 // journalPrefix is a job's event log from its start, parsed. Its entries are shared and never change.
 type journalPrefix struct {
@@ -164,7 +161,7 @@ func (p *journalPrefix) add(event *registry.ProcessEvent, origin logOrigin) {
 }
 
 // cacheable reports whether a later attempt can check the prefix.
-func (p *journalPrefix) cacheable() bool { return p.last.Sequence > 0 && !p.mixed && p.origin.known() }
+func (p *journalPrefix) cacheable() bool { return p.last.Sequence > 0 && !p.mixed }
 
 func (p *journalPrefix) size() int { return p.bytes + len(p.last.Payload) }
 

@@ -158,8 +158,8 @@ func (t *Table) wakeClaimer() {
 	}
 }
 
-// Claimed starts or queues the jobs of a claim. pause suspends prefetching for that long.
-func (t *Table) Claimed(plan Plan, jobs []Job, pause time.Duration) {
+// Claimed starts or queues the jobs of a claim.
+func (t *Table) Claimed(plan Plan, jobs []Job) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.count(plan, -1)
@@ -167,7 +167,7 @@ func (t *Table) Claimed(plan Plan, jobs []Job, pause time.Duration) {
 	t.backlog = len(jobs) == plan.Slots+plan.Prefetch
 	atOnce := min(len(jobs), plan.Slots)
 	if plan.Prefetch > 0 && len(jobs) == atOnce { // the queue is empty, or its jobs cannot be prefetched
-		t.pausedUntil = max(t.pausedUntil, t.Clock()+max(pause, MaxPrefetchWait))
+		t.pausedUntil = t.Clock() + MaxPrefetchWait
 	}
 	for _, job := range jobs[:atOnce] {
 		t.running++

@@ -55,7 +55,7 @@ func (s *slotSimulation) claim() {
 		s.claimed += len(jobs)
 		s.mostHeld = max(s.mostHeld, s.claimed-s.released-s.ended)
 		s.mu.Unlock()
-		s.table.Claimed(plan, jobs, 0)
+		s.table.Claimed(plan, jobs)
 	}
 }
 

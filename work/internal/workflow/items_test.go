@@ -76,7 +76,7 @@ func TestMap_OverStructs(t *testing.T) {
 		x.hasRun("")
 	})
 
-	// A nil item leaves the entries that 0.5.0 has left for a struct.
+	// A nil item leaves the entries that 0.5.0 stored for a struct.
 	inBubble(t, "proceeds/no_recorded_digest", func(x *fixture) {
 		deploy(x, forEach(pay, nil, nil), forEach(pay, ann, nil))
 		x.completes("")

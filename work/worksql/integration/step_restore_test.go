@@ -90,7 +90,7 @@ func TestDo_StoresTheClusterAndTheFingerprint(t *testing.T) {
 }
 
 func TestDo_InsideAQuestionThatIsAskedAgain(t *testing.T) {
-	for title, writes := range map[string]int64{"Pay?": 2, "": 1} { // 0.3.0 can ask the latter
+	for title, writes := range map[string]int64{"Pay?": 2, "": 1} { // see journal.NumbersKeys
 		j := newSQLiteJob(t)
 		keys := make(map[string]bool)
 		send := func(ctx context.Context, run *work.Run, number uint64) error {
