@@ -69,14 +69,6 @@ func TestHistoryLoss_StopsWorkersUntilAccepted(t *testing.T) {
 	for i := range 8 {
 		registerWork(t, dial(t, nodes), fmt.Sprint("job", i), registry.Rerunnable)
 	}
-	nodetest.Eventually(t, "positions have a word", func() error {
-		var at registry.AnswerInfo
-		_, err := there.GetProcess(registry.WithAnswerInfo(t.Context(), &at), "job0")
-		if err == nil && at.Word == 0 {
-			err = errors.New("the format is not raised yet")
-		}
-		return err
-	})
 	copies := t.TempDir()
 	reverted := []int{0, 1}
 	for _, i := range reverted {

@@ -2,7 +2,6 @@ package integration_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -31,15 +30,6 @@ func (c *fullReadCounter) EventsAfter(ctx context.Context, id string, after uint
 func TestJournalCache_TurnReadsOnlyWhatIsNew(t *testing.T) {
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 1, nil))
-	submit(t, c, "probe", nil)
-	nodetest.Eventually(t, "the cluster has a history ID", func() error {
-		var info registry.AnswerInfo
-		if _, err := c.GetProcess(registry.WithAnswerInfo(t.Context(), &info), "probe"); err != nil || info.Word != 0 {
-			return err
-		}
-		return errors.New("the storage format is not raised yet")
-	})
-
 	counter := &fullReadCounter{Registry: c, Batches: c}
 	settled := make(chan work.Settled, 100)
 	var lastHeard atomic.Value

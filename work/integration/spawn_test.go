@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -56,13 +55,6 @@ func newFanOutCluster(t testing.TB) *fanOutCluster {
 		return c
 	}
 	f.c = connect()
-	nodetest.Eventually(t, "the format is raised", func() error {
-		status, err := f.c.ClusterStatus(t.Context())
-		if err == nil && status.Members[0].Format != fsm.NewestFormat {
-			err = fmt.Errorf("format %d", status.Members[0].Format)
-		}
-		return err
-	})
 	// Without a free slot a parent does not poll for its children, so its traffic does not depend on time.
 	f.start(connect(grpc.WithStatsHandler(&f.parents)), 1, func(w *work.Worker) {
 		work.Handle(w, "parent", func(ctx context.Context, run *work.Run, n int) ([]int, error) {

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -41,12 +40,6 @@ type fullCluster struct {
 func newFullCluster(t *testing.T) *fullCluster {
 	nodes := nodetest.Start(t, 1, func(config *node.Config) { config.Limits.StateBytes = testQuota })
 	f := &fullCluster{T: t, c: dial(t, nodes), waiting: make(chan struct{})}
-	nodetest.Eventually(t, "the format is raised", func() error {
-		if status := f.status(); status.Format != fsm.NewestFormat {
-			return fmt.Errorf("format %d", status.Format)
-		}
-		return nil
-	})
 	for {
 		job, err := work.Submit(t.Context(), f.c, "email", strings.Repeat("x", testQuota/40))
 		if errors.Is(err, registry.ErrQuotaExceeded) {
@@ -222,11 +215,7 @@ func TestStoreOutage_BoundsResultsAndDelaysNoOtherKind(t *testing.T) {
 	check(t, os.Mkdir(dir, 0o700))
 	c := dial(t, nodetest.Start(t, 1, func(config *node.Config) { config.ValueStore = dir }))
 	for i := range 2 {
-		nodetest.Eventually(t, "the format has large values", func() error {
-			document := strings.Repeat("d", registry.MaxJSONBytes+1)
-			_, err := work.Submit(t.Context(), c, "email", document, work.ID(fmt.Sprint("large-", i)))
-			return err
-		})
+		submit(t, c, "email", strings.Repeat("d", registry.MaxJSONBytes+1), work.ID(fmt.Sprint("large-", i)))
 	}
 	check(t, os.Rename(dir, dir+".away"))
 	check(t, os.WriteFile(dir, nil, 0o600))

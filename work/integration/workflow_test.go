@@ -33,7 +33,6 @@ func returning(text string) textHandler {
 func startWorkflowNode(t *testing.T) *client.Client {
 	store := t.TempDir()
 	nodes := nodetest.Start(t, 1, func(config *node.Config) { config.ValueStore = store })
-	check(t, nodes.Nodes[0].AwaitFormat(t.Context()))
 	return dial(t, nodes)
 }
 
@@ -256,7 +255,6 @@ func TestWorkflow_VacatesItsSlot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			nodes := nodetest.Start(t, 1, func(config *node.Config) { config.Limits.StateBytes = testQuota })
-			check(t, nodes.Nodes[0].AwaitFormat(t.Context()))
 			c := dial(t, nodes)
 			var filling atomic.Bool
 			w := workflowWorker(t, c, "fill", func(ctx context.Context, run *work.Run, _ string) (_ string, err error) {
@@ -290,7 +288,6 @@ func TestWorkflow_YieldsInAStoreOutage(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "values")
 	check(t, os.Mkdir(dir, 0o700))
 	nodes := nodetest.Start(t, 1, func(config *node.Config) { config.ValueStore = dir })
-	check(t, nodes.Nodes[0].AwaitFormat(t.Context()))
 	c := dial(t, nodes)
 	check(t, os.Rename(dir, dir+".away"))
 	check(t, os.WriteFile(dir, nil, 0o600))

@@ -68,7 +68,6 @@ func (s *shop) startCluster() {
 	s.must(err)
 	s.Cleanup(func() { c.Close() })
 	s.cluster = c
-	nodetest.Eventually(s.T, "the cluster has format 4", func() error { return c.DropOutbox(s.Context(), "none") })
 }
 
 func (s *shop) must(errs ...error) {
