@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
-	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
@@ -141,34 +140,22 @@ func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err
 			return err
 		}
 	}
-	if f.UsesOldClient() {
-		f.OldClient, err = worker.BuildOldClient(cmd.Context(), dir)
-		if errors.Is(err, release.ErrNoHistory) {
-			fmt.Fprintf(f.Progress, "skipping the old client: %v\n", err)
-		} else if err != nil {
-			return err
-		}
-	}
 	return do(cmd.Context())
 }
 
-// buildVersions builds the versions to upgrade through: a release, if the git history has it, this
-// version, and a generated next version.
+// buildVersions builds the versions to upgrade through: the previous release, if the git history has
+// it, this version, and a generated next version.
 func (f *runFlags) buildVersions(ctx context.Context, dir string) error {
-	from := f.Release()
-	if name := f.Mended(); name != "" {
-		fmt.Fprintf(f.Progress, "skipping the upgrade from release %s, which is known to fail under nemesis %s\n", from.Version, name)
-	} else {
-		released, err := gobuild.Release(ctx, from, dir, f.BuildFlags()...)
-		switch {
-		case errors.Is(err, release.ErrNoHistory):
-			fmt.Fprintf(f.Progress, "skipping the upgrade from release %s: %v\n", from.Version, err)
-		case err != nil:
-			return err
-		default:
-			fmt.Fprintf(f.Progress, "upgrading from release %s (%s, format %d)\n", from.Version, from.Name(), from.Format)
-			f.Programs = append(f.Programs, nemesis.Program{Name: nemesis.Released, Binary: released, Format: from.Format})
-		}
+	from := release.Newest()
+	released, err := gobuild.Release(ctx, from, dir, f.BuildFlags()...)
+	switch {
+	case errors.Is(err, release.ErrNoHistory):
+		fmt.Fprintf(f.Progress, "skipping the upgrade from release %s: %v\n", from.Version, err)
+	case err != nil:
+		return err
+	default:
+		fmt.Fprintf(f.Progress, "upgrading from release %s (%s, format %d)\n", from.Version, from.Name(), from.Format)
+		f.Programs = append(f.Programs, nemesis.Program{Name: "released", Binary: released, Format: from.Format})
 	}
 	overlay, err := variant.Overlay(filepath.Join(dir, "next"), variant.Next())
 	if err != nil {

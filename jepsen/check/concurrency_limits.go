@@ -93,10 +93,10 @@ func replayLimits(v *view) *limits {
 	return l
 }
 
-// untested is the verdict on a run that never used a feature of format 2. A whole run with Go
-// workers of jobs has to use it, unless it began in an older format.
+// untested is the verdict on a run that never used a feature. A complete run with Go workers of
+// jobs has to use each.
 func (v *view) untested(why string) (checked, undecided string) {
-	if len(v.Lives) > 0 && len(v.SDK.Reports) == 0 && !v.options.Locks && v.options.Complete && !v.options.Released {
+	if len(v.Lives) > 0 && len(v.SDK.Reports) == 0 && !v.options.Locks && v.options.Complete {
 		undecided = why + "; try a longer --time"
 	}
 	return "nothing: " + why, undecided

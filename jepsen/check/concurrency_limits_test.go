@@ -188,10 +188,8 @@ func TestARunWithoutAFullKeyIsNoTestOfLimits(t *testing.T) {
 		t.Errorf("with a full key: %s", undecided)
 	}
 	h.LimitWrites = h.LimitWrites[:5]
-	for _, released := range []bool{false, true} {
-		_, checked, undecided := checkLimits(newView(h, Options{Complete: true, Released: released}))
-		if !strings.HasPrefix(checked, "nothing") || (undecided == "") != released {
-			t.Errorf("released %v: checked %q, undecided %q", released, checked, undecided)
-		}
+	_, checked, undecided := checkLimits(newView(h, Options{Complete: true}))
+	if !strings.HasPrefix(checked, "nothing") || undecided == "" {
+		t.Errorf("without a full key: checked %q, undecided %q", checked, undecided)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -29,15 +28,12 @@ func (w *workers) judgeSchedule(v *view) {
 		}
 	}
 	slices.SortFunc(jobs, func(a, b history.Job) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
-	// Until an upgrade is over, workers submit jobs ahead, and no pause or release stops these.
-	upgraded := slices.ContainsFunc(v.Faults, func(f history.Fault) bool { return strings.Contains(f.Name, "upgrade") })
 	for i, j := range jobs {
 		w.judgeTimesAfter(v.Pauses, j, jobs[i+1:], endMs)
-		switch early := int64(j.Record.CreatedAtMs) < j.TimeMs; {
+		switch {
 		case i > 0 && jobs[i-1].TimeMs == j.TimeMs:
 			w.violated(OneJobATime, 0, "%s and %s are for the same occurrence", jobs[i-1].ID, j.ID)
-		case early && upgraded:
-		case early:
+		case int64(j.Record.CreatedAtMs) < j.TimeMs:
 			w.violated(OneJobATime, 0, "%s was created at %d, before its occurrence", j.ID, j.Record.CreatedAtMs)
 		case slices.ContainsFunc(v.Pauses, func(p history.Pause) bool { return p.FromMs < j.TimeMs && j.TimeMs <= p.SureToMs }):
 			w.violated(PausesHold, 0, "%s is for occurrence %d, within the pauses %+v", j.ID, j.TimeMs, v.Pauses)
@@ -49,9 +45,7 @@ func (w *workers) judgeSchedule(v *view) {
 	if len(jobs) == 0 && endMs > 0 {
 		w.violated(TimesHaveJobs, 0, "the schedule created no job")
 	}
-	if !upgraded {
-		w.judgeReleases(v, jobs)
-	}
+	w.judgeReleases(v, jobs)
 }
 
 // judgeTimesAfter judges the times between a job and the later jobs. Each must have been in a

@@ -38,14 +38,10 @@ func checkLeaders(v *view) (violations []Violation, checked, _ string) {
 	for _, l := range v.Leaders {
 		add(l.Term, witness{leader: l.Node, text: "the log of " + l.Node + " shows it serving as leader", atNs: l.AtNs})
 	}
-	answers := v.judged
-	if v.options.Released {
-		answers = nil
-	}
-	for _, o := range answers {
+	for _, o := range v.judged {
 		if leader := o.Info.LeaderID; leader != "" {
 			add(o.Info.Term, witness{leader: leader, text: describe(o) + " names " + leader, op: o})
 		}
 	}
-	return violations, fmt.Sprintf("%d terms, from the nodes' logs and %d responses", len(terms), len(answers)), ""
+	return violations, fmt.Sprintf("%d terms, from the nodes' logs and %d responses", len(terms), len(v.judged)), ""
 }

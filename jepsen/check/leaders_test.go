@@ -10,15 +10,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAnswersOfReleasedNodesAreNoProofOfTwoLeaders(t *testing.T) {
+func TestCheckLeaders_ResponsesNameTwoLeaders(t *testing.T) {
 	v := &view{History: new(history.History)}
 	for i, leader := range []string{"n1", "n2"} {
 		v.judged = append(v.judged, &history.Op{Index: i, Call: model.GetProcess{ProcessID: "p"}, Info: registry.AnswerInfo{Term: 3, LeaderID: leader}})
 	}
-	for released, want := range map[bool]int{false: 1, true: 0} {
-		v.options.Released = released
-		if found, _, _ := checkLeaders(v); len(found) != want {
-			t.Errorf("with released nodes %v: %v", released, found)
-		}
-	}
+	violations, _, _ := checkLeaders(v)
+	expectOnly(t, violations, OneLeader)
 }

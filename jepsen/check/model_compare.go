@@ -52,7 +52,7 @@ func differs(o *history.Op, want model.Answer) *unlike {
 		if record := got.Claims[i].Record; record.Revision > o.Info.Revision && sameLife(&record, &want.Claims[i].Record) {
 			got.Claims[i].Record = want.Claims[i].Record
 		}
-		// An older node, or a retry after an append, reports no empty log.
+		// A retry after an append reports no empty log.
 		got.Claims[i].EmptyLog = got.Claims[i].EmptyLog || want.Claims[i].EmptyLog
 	}
 	return difference(got, want)

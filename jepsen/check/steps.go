@@ -83,7 +83,7 @@ func (m *stepModel) addRun(run stepRun) {
 func (m *stepModel) checkOutcome(got history.StepOutcome, a history.Attempt) {
 	atNs := max(a.HeldNs, a.ReturnNs)
 	if got.Code == history.ProviderDown {
-		if run := m.checkRun(got, atNs); run != nil && run.by.Life < a.Life && !m.upgraded {
+		if run := m.checkRun(got, atNs); run != nil && run.by.Life < a.Life {
 			m.violated(CausesRunAgain, atNs, "%+v got a failure from generation %d: %+v", a, run.by.Life, got)
 		}
 		return

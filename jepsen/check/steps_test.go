@@ -58,10 +58,9 @@ func TestNamedStepsAreChecked(t *testing.T) {
 		h.Attempts[last].Runs, h.Attempts[last].Outcomes[3] = nil, h.Attempts[failed].Outcomes[3]
 	}
 	for _, test := range []struct {
-		name     string
-		spoil    func(h *history.History)
-		upgraded bool
-		want     Sentence
+		name  string
+		spoil func(h *history.History)
+		want  Sentence
 	}{
 		{name: "nothing is wrong", spoil: func(*history.History) {}},
 		{name: "a run whose result was not recorded is repeated", spoil: func(h *history.History) { run(h, firstPass, "wallet", "k2") }},
@@ -80,7 +79,6 @@ func TestNamedStepsAreChecked(t *testing.T) {
 		{name: "two steps share a key", spoil: func(h *history.History) { h.Attempts[firstPass].Runs[0].Key = "k2" }, want: KeysAreStable},
 		{name: "two jobs share a key", spoil: func(h *history.History) { run(h, 0, "card", "k1") }, want: KeysAreStable},
 		{name: "a continue keeps the cause", spoil: keepCause, want: CausesRunAgain},
-		{name: "a released leader keeps the cause", spoil: keepCause, upgraded: true},
 		{name: "a retry counts as a job failure", spoil: func(h *history.History) { h.Jobs[3].Record.Runs.Failures = 1 }, want: FailuresCount},
 		{name: "a retry fails the attempt", spoil: func(h *history.History) { h.Jobs[3].Record.Runs.PastLeases[0].Code = "flaky" }, want: FailuresCount},
 		{name: "the last pass fails the attempt", spoil: func(h *history.History) {
@@ -91,7 +89,7 @@ func TestNamedStepsAreChecked(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			h := stepsHistory()
 			test.spoil(h)
-			violations, _, _ := checkWorkers(newView(h, Options{Upgraded: test.upgraded}))
+			violations, _, _ := checkWorkers(newView(h, Options{}))
 			expectOnly(t, violations, test.want)
 		})
 	}

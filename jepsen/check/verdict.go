@@ -352,12 +352,6 @@ type Options struct {
 	Nodes int
 	// Complete means that the run finished: all faults were healed and everything was read back.
 	Complete bool
-	// Released means that nodes of 0.1.0 took part; later releases do not set it. Their responses
-	// may pair a new term with the previous term's leader.
-	Released bool
-	// Upgraded says that the run began with the nodes of any release. When those continue a job,
-	// they keep the recorded failures of its steps.
-	Upgraded bool
 	// Locks means that the workers used locks instead of running jobs.
 	Locks bool
 	// Porcupine bounds the duration of each linearizability search.

@@ -22,9 +22,7 @@ type workers struct {
 	calms []calm
 	// keyOwners has the job and step that used each idempotency key.
 	keyOwners map[string][2]string
-	// upgraded reports that the run began with the nodes of a release.
-	upgraded bool
-	found    []Violation
+	found     []Violation
 }
 
 // checkWorkers judges each job by a model of one job. What became of the jobs is
@@ -33,7 +31,7 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 	w := &workers{
 		attempts: make(map[string][]history.Attempt), clicks: make(map[string][]history.Click),
 		jobs: make(map[string]*history.Job), lives: make(map[string]history.Life),
-		calms: v.calms(), keyOwners: make(map[string][2]string), upgraded: v.options.Upgraded,
+		calms: v.calms(), keyOwners: make(map[string][2]string),
 	}
 	for _, a := range v.Attempts {
 		w.attempts[a.Job] = append(w.attempts[a.Job], a)

@@ -22,8 +22,8 @@ func holdsAfterDeletions(h *history.History) int {
 	return count(h.Holds, func(hold history.Hold) bool { return h.TokenBeforeDeletion(hold) > 0 })
 }
 
-// turnsOfOldClient omits the turns for which the client did not have to pass a queue.
-func turnsOfOldClient(h *history.History) int {
+// turnsOfPoller omits the turns for which the poller did not have to pass a queue.
+func turnsOfPoller(h *history.History) int {
 	return count(h.Holds, func(hold history.Hold) bool {
 		return hold.Use == history.Polled && slices.ContainsFunc(h.Waits, func(w history.Wait) bool {
 			return w.Process == hold.Process && w.QueuedNs > 0 && w.QueuedNs < hold.BeganNs && hold.BeganNs < w.SteadyNs

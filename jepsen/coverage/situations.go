@@ -39,7 +39,7 @@ func All() []Situation {
 		{"waiter-paused", "waiters that were paused in the queue of a lock", "--workload locks", pausedWaits},
 		{"wait-canceled", "waiters that gave up their place in the queue of a lock", "--workload locks", canceledWaits},
 		{"lock-deleted", "grants of a temporary lock after its deletion", "--workload locks", holdsAfterDeletions},
-		{"old-client-turn", "turns that a client of 0.6.0 got while others were in the queue", "--workload locks", turnsOfOldClient},
+		{"poller-turn", "turns that a polling client got while others were in the queue", "--workload locks", turnsOfPoller},
 		{"wide-cancel", "trees whose cancellation took several log entries", "--workload jobs", wideCancellations},
 		{"cleanup-child", "children that ran for the cleanup of a canceled parent", "--workload jobs", cleanupChildren},
 		{"stale-spawn", "batches that a parent sent after losing its lease", "--workload jobs", staleSpawns},

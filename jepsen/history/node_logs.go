@@ -50,8 +50,8 @@ type Nodes struct {
 	OldBinaries []OldBinary
 }
 
-// The log lines that the harness reads. The upgrade nemeses also run released binaries, so these
-// patterns must match the wording of every release.
+// The log lines that the harness reads. The upgrade nemesis also runs the previous release, so
+// these patterns must match its wording too.
 var (
 	serves        = regexp.MustCompile(`^time=(\S+) .*msg="serving as leader" node=(\S+) term=(\d+)`)
 	wroteSnapshot = regexp.MustCompile(`^time=(\S+) .*msg="wrote a snapshot" node=(\S+) .*bytes=(\d+) took=(\S+)`)

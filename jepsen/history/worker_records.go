@@ -151,7 +151,7 @@ type Use string
 const (
 	// Locked is a handle from client.Lock.
 	Locked Use = "locked"
-	// InSlot is one for the semaphore, and Polled one of the old client, which does not queue.
+	// InSlot is one for the semaphore, and Polled one of the poller, which does not queue.
 	InSlot Use = "in slot"
 	Polled Use = "polled"
 	// Shared is a handle whose lease was released through another handle.

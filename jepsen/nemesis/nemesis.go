@@ -146,12 +146,6 @@ type Nemesis struct {
 	TLS bool
 	// Upgrades says that it needs World.Programs.
 	Upgrades bool
-	// FromOldest starts the upgrades from the oldest release instead of the newest.
-	FromOldest bool
-	// FromOlderFormat starts them from the newest release whose storage format is older than today's.
-	FromOlderFormat bool
-	// Mended means that release 0.1.0 lacks a fix for this fault, so its nodes do not take part.
-	Mended bool
 	// Nodes is the minimum cluster size, if greater than one.
 	Nodes int
 	// OwnVersion means that it decodes node state, so no node may use a newer format.
@@ -184,9 +178,7 @@ func All() []Nemesis {
 		{Name: "slow", Help: "add latency, jitter, packet loss and bandwidth limits to links", Draw: drawSlow, Cannot: needsDelays},
 		{Name: "transfer", Help: "transfer leadership to another node", Draw: drawTransfer},
 		{Name: "restart", Help: "restart all nodes gracefully, one at a time", Draw: drawRestart, Alone: true},
-		{Name: "upgrade", Help: "rolling upgrade, downgrade and final upgrade: from the newest release to this version, then to a generated next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
-		{Name: "upgrade-format", Help: "like upgrade, but starting from the newest release with an older storage format", Draw: drawUpgrade, Upgrades: true, FromOlderFormat: true, Alone: true},
-		{Name: "upgrade-oldest", Help: "like upgrade, but starting from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
+		{Name: "upgrade", Help: "rolling upgrade, downgrade and final upgrade: from the previous release to this version, then to a generated next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
 		{
 			Name: "snapshot", Help: "take frequent snapshots and compact the log aggressively", Draw: drawSnapshots,
 			Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "200ms", "--trailing-logs", "16"},
@@ -199,12 +191,12 @@ func All() []Nemesis {
 		{Name: "linger", Help: "stall the leader between deciding and proposing a write, until it has lost and regained leadership", Draw: drawLinger, Tags: []string{Failpoints}, Alone: true},
 		{
 			Name: "late", Help: "delay votes until after the next leader's heartbeats, or delay heartbeats, while transferring leadership",
-			Draw: drawLate, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
+			Draw: drawLate, Tags: []string{Failpoints}, Alone: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
 		{Name: "crash", Help: "crash nodes at a failpoint in a write, a snapshot or a vote, then restart them", Draw: drawCrash, Tags: []string{Failpoints}, Alone: true},
 		{
 			Name: "half-vote", Help: "crash a node halfway through persisting a vote; a lagging candidate then requests its vote in the same term",
-			Draw: drawHalfVote, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
+			Draw: drawHalfVote, Tags: []string{Failpoints}, Alone: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
 		{Name: "detour", Help: "force clients through followers, and repeatedly reset the followers' connections to the leader", Draw: drawDetour, Cannot: needsDelays},
 		{Name: "disk", Help: "fill the disk of one node, a majority or all nodes, then free it and restart them", Draw: drawDisk, Volume: SmallVolume, Cannot: func(faultnet.Network) string { return volume.Cannot() }},

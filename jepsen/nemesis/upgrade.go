@@ -14,9 +14,6 @@ import (
 // the cluster to raise its own.
 const upgradeTimeout = 30 * time.Second
 
-// Released is the name of the released program.
-const Released = "released"
-
 // Program is a version of the nodes' program.
 type Program struct {
 	Name   string `json:"name"`

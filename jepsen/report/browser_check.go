@@ -99,9 +99,7 @@ func judge(drawn string) error {
 	if !strings.Contains(drawn, `data-drawn="yes"`) {
 		return errors.New("the page's script did not finish")
 	}
-	// Only the reports of 0.6.0 and earlier, which lack this section, also draw empty charts.
-	exact := strings.Contains(drawn, `<section id="timeline"`)
-	if n, want := strings.Count(drawn, "<svg "), chartsWithData(drawn); n < want || exact && n > want {
+	if n, want := strings.Count(drawn, "<svg "), chartsWithData(drawn); n != want {
 		return fmt.Errorf("the page has %d charts instead of %d", n, want)
 	}
 	if m := nowhere.FindString(drawn); m != "" {

@@ -49,7 +49,7 @@ func (r Round) restore(source *rand.PCG) error {
 // beginFaults writes the first line, without the paths of this run.
 func beginFaults(o Options) error {
 	dir := o.Dir
-	o.Binary, o.Programs, o.Worker, o.OldClient, o.Dir, o.Repeat = "", nil, "", "", "", nil
+	o.Binary, o.Programs, o.Worker, o.Dir, o.Repeat = "", nil, "", "", nil
 	return addToFaults(dir, o)
 }
 

@@ -11,9 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
-	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/hosts"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
@@ -42,8 +40,6 @@ type Options struct {
 	Programs []nemesis.Program `json:"programs,omitempty"`
 	// Worker is a program with WorkerCommand, TellerCommand, ListenerCommand and WorkflowsCommand, by default this one.
 	Worker string `json:"worker,omitempty"`
-	// OldClient is a build of the old client of the locks workload. It is optional, and needs UsesOldClient.
-	OldClient string `json:"old_client,omitempty"`
 	// Dir takes everything that the run leaves behind. It must be empty.
 	Dir string `json:"dir"`
 	// Nodes is how many nodes there are at first, Clients how many clients work.
@@ -115,14 +111,14 @@ func (o Options) NodePackage() string {
 	return "github.com/holdfast-registry/holdfast/cmd/holdfast"
 }
 
-// expiresTrees reports whether the run has retention rules. Released nodes wait ten minutes before
-// they apply one, a fill must not shrink, and a jump of the clock would expire trees that no
-// operator has read yet. A node in a virtual machine lacks the failpoint that shortens the wait.
+// expiresTrees reports whether the run has retention rules. A fill must not shrink, and a jump of
+// the clock would expire trees that no operator has read yet. A node in a virtual machine lacks the
+// failpoint that shortens the ten minutes before a new rule applies.
 func (o Options) expiresTrees() bool {
 	w, _ := workload.ByName(o.Workload) // Check tells about errors
 	chosen, _ := nemesis.ByNames(o.Nemeses)
 	return w.Workers && o.Time > history.TreeRetention && o.VM == "" &&
-		!slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades || n.Fills || n.MovesClock })
+		!slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Fills || n.MovesClock })
 }
 
 // fills reports whether a nemesis fills the state.
@@ -135,47 +131,6 @@ func (o Options) fills() bool {
 func (o Options) Upgrades() bool {
 	chosen, _ := nemesis.ByNames(o.Nemeses)
 	return slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades })
-}
-
-// UsesOldClient reports whether a client of 0.6.0 can take part. It neither resolves the harness's names
-// nor follows replaced nodes.
-func (o Options) UsesOldClient() bool {
-	w, _ := workload.ByName(o.Workload) // Check tells about errors
-	chosen, _ := nemesis.ByNames(o.Nemeses)
-	return w.Locks && !slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.MovesNodes || n.ReplacesNodes })
-}
-
-// Release returns the release with which the upgrades begin.
-func (o Options) Release() release.Release {
-	chosen, _ := nemesis.ByNames(o.Nemeses)
-	if slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.FromOldest }) {
-		return release.All()[0]
-	}
-	if slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.FromOlderFormat }) {
-		older := release.Before(fsm.NewestFormat)
-		return older[len(older)-1]
-	}
-	return release.Newest()
-}
-
-// Mended names a nemesis under which the nodes of that release fail, "" for none.
-func (o Options) Mended() string {
-	if o.Release() != release.V0_1 {
-		return ""
-	}
-	chosen, _ := nemesis.ByNames(o.Nemeses)
-	for _, n := range chosen {
-		if n.Mended {
-			return n.Name
-		}
-	}
-	return ""
-}
-
-// hasFirstRelease reports whether nodes of 0.1.0 take part. The checkers make allowances for that
-// release only (check.Options.Released). It is the only release that reads no more than format 1.
-func (o Options) hasFirstRelease() bool {
-	return len(o.Programs) > 0 && o.Programs[0].Name == nemesis.Released && o.Programs[0].Format == release.V0_1.Format
 }
 
 // Check tells why a run with these options cannot be made here.
@@ -286,12 +241,10 @@ func (s *setup) cannot(n nemesis.Nemesis) string {
 		return "it needs --workload jobs or failures"
 	case n.MovesClock && s.workload.Failures:
 		return "a jump of the clock suspends the retention that this workload checks"
-	case n.Fills && s.Upgrades():
-		return "released nodes, with which the upgrade nemesis starts, have no headroom"
 	case changesAddrs && s.workload.SDKs && !s.workload.Locks:
 		return "it does not support workload " + s.Workload
 	case changesAddrs && s.Upgrades():
-		return "released nodes, with which the upgrade nemesis starts, neither resolve the harness's names nor report their members"
+		return "it needs one binary for all nodes, which the upgrade nemesis replaces"
 	case changesAddrs && s.fills():
 		return "a full state would reject the jobs and locks that check the running clients"
 	case n.MovesNodes && s.TLS:

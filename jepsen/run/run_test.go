@@ -10,13 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 )
 
 // logged logs what is written to it.
@@ -80,8 +77,8 @@ func TestNemesesThatLackSomethingAreLeftOut(t *testing.T) {
 		{3, "kill,intruder", "needs --tls"},
 		{3, "kill,fill", "needs --workload jobs"},
 		{3, "kill,replace", ""},
-		{3, "upgrade,replace", "released nodes"},
-		{3, "upgrade,move", "released nodes"},
+		{3, "upgrade,replace", "one binary"},
+		{3, "upgrade,move", "one binary"},
 	} {
 		s, err := prepare(Options{Nodes: test.nodes, Clients: 1, Time: time.Second, Workload: "log", Nemeses: test.nemeses, Net: NetProxy})
 		if err != nil {
@@ -92,37 +89,6 @@ func TestNemesesThatLackSomethingAreLeftOut(t *testing.T) {
 		}
 		if got := strings.Join(s.skipped, ""); (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 			t.Errorf("%d nodes, %s: left out %q, want %q", test.nodes, test.nemeses, got, test.want)
-		}
-	}
-}
-
-func TestReleasedNodesAreSparedWhatTheyFailUnder(t *testing.T) {
-	for nemeses, want := range map[string]string{"upgrade-oldest,kill": "", "upgrade-oldest,late": "late", "upgrade,late": ""} {
-		if got := (Options{Nemeses: nemeses}).Mended(); got != want {
-			t.Errorf("under %s released nodes fail under %q", nemeses, got)
-		}
-	}
-}
-
-func TestTheNemesisChoosesTheRelease(t *testing.T) {
-	for nemeses, want := range map[string]release.Release{"upgrade": release.Newest(), "kill,upgrade-oldest": release.V0_1, "upgrade,upgrade-oldest": release.V0_1} {
-		if o := (Options{Nemeses: nemeses}); !o.Upgrades() || o.Release() != want {
-			t.Errorf("%s: upgrades %v, from %s; want from %s", nemeses, o.Upgrades(), o.Release().Version, want.Version)
-		}
-	}
-}
-
-func TestUpgradeFormatBeginsWithThePreviousFormat(t *testing.T) {
-	if o := (Options{Nemeses: "upgrade,upgrade-format"}); o.Release().Format != fsm.NewestFormat-1 {
-		t.Errorf("it begins with %+v", o.Release())
-	}
-}
-
-func TestCheckersMakeAllowancesForTheFirstReleaseOnly(t *testing.T) {
-	for _, r := range release.All() {
-		o := Options{Programs: []nemesis.Program{{Name: nemesis.Released, Format: r.Format}}}
-		if got := o.hasFirstRelease(); got != (r == release.V0_1) {
-			t.Errorf("allowances for %s: %v", r.Version, got)
 		}
 	}
 }

@@ -34,7 +34,7 @@ type pacedLoad interface {
 // checkSDKs tells why a workload of package sdkload cannot run with these options, or on this machine.
 func (s *setup) checkSDKs() error {
 	if s.TLS || s.Upgrades() {
-		return fmt.Errorf("workload %s supports neither --tls nor the upgrade nemeses", s.Workload)
+		return fmt.Errorf("workload %s supports neither --tls nor the upgrade nemesis", s.Workload)
 	}
 	if s.workload.Conversations || s.workload.Failures || s.workload.Locks {
 		return nil
@@ -83,7 +83,6 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		locks.OldClient = r.OldClient
 		r.sdks = locks
 	case r.workload.SDKs:
 		load, err := sdkload.New(ctx, options)

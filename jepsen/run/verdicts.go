@@ -24,7 +24,7 @@ const (
 // Judge checks a history, and writes the verdicts and the report to dir.
 func Judge(dir string, config *Config, h *history.History) (*Result, error) {
 	w, _ := workload.ByName(config.Workload) // a saved run may name none
-	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease(), Upgraded: len(config.Programs) > 0, Locks: w.Locks}
+	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Locks: w.Locks}
 	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: coverage.In(h), Ops: len(h.Ops) + len(h.SDK.Reports)}
 	result.Ops += len(h.Failures.Generations) + len(h.Failures.Reads)
 	if w.Locks {

@@ -2,26 +2,16 @@ package sdkload
 
 import (
 	"context"
-	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// limitSteps sets the limit of the limited steps. A new cluster rejects its unit rate, which is never
-// reached, until it has the storage format for permits.
+// limitSteps sets the limit of the limited steps. Its unit rate is never reached.
 func limitSteps(ctx context.Context, admin registry.Limits, key string) error {
 	rate := registry.UnitRate{Unit: history.Unit, Amount: registry.MaxAmount, PerMs: 1000}
 	limit := registry.Limit{Running: new(uint64(history.StepSlots)), UnitRates: &registry.UnitRates{Rates: []registry.UnitRate{rate}}}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		err := admin.SetLimit(ctx, registry.LimitTarget{Key: key}, limit)
-		if err == nil || !retry.Sleep(ctx, 100*time.Millisecond) {
-			return err
-		}
-	}
+	return admin.SetLimit(ctx, registry.LimitTarget{Key: key}, limit)
 }
 
 // countPermits returns how many steps have a permit or wait for one.

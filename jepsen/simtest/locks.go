@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -28,8 +27,6 @@ const (
 type lockLoad struct {
 	*simulation
 	observer *client.Client
-	// hasFormat is set by the first temporary lock. Early faults can delay a new cluster's format.
-	hasFormat atomic.Bool
 
 	locksMu sync.Mutex
 	// latest has the grant with the highest fencing token so far, for each lock and slot.
@@ -79,7 +76,7 @@ func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, opti
 	holding, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(oneOf(rand.N(ttl), time.Hour, time.Hour, time.Hour), cancel)
-	before, hadFormat := l.latestToken(name), l.hasFormat.Load()
+	before := l.latestToken(name)
 	lease, err := client.Lock(holding, c, name, ttl, options...)
 	patience.Stop()
 	if err != nil {
@@ -87,7 +84,6 @@ func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, opti
 		case ctx.Err() != nil:
 		case holding.Err() != nil:
 			l.count("lock-canceled")
-		case errors.Is(err, registry.ErrUnsupported) && name != permanentLock && !hadFormat:
 		default:
 			l.violated("Lock gives up: %v", err)
 		}
@@ -95,9 +91,6 @@ func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, opti
 	}
 	defer lease.Close()
 	l.count("lock")
-	if name != permanentLock {
-		l.hasFormat.Store(true)
-	}
 	if token := lease.Lease().FencingToken; token <= before {
 		l.violated("the fencing tokens of %s go back: %d after %d", name, token, before)
 	}

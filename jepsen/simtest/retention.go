@@ -29,7 +29,6 @@ var retentionRule = registry.RetentionRule{
 func (l *ledger) setRetention(ctx context.Context) {
 	rule := retentionRule
 	rule.WhenFullAfterMs = new(uint64(l.settings.WhenFullAfter.Milliseconds()))
-	l.must(l.members[0].AwaitFormat(ctx))
 	l.must(l.producer.SetRetention(ctx, rule))
 }
 

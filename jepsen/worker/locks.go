@@ -48,14 +48,29 @@ func (w *worker) useLocks(ctx context.Context) {
 	all.Wait()
 }
 
-// increment reads the counter and then writes it, under the lock.
-func (w *worker) increment(ctx context.Context) {
-	lease, err := w.lockInOrder(ctx, Counter)
-	if err != nil {
-		return
+// pollForLock contends for the counter through a wrapper of the client, which makes client.Lock
+// poll instead of joining the queue.
+func (w *worker) pollForLock(ctx context.Context) {
+	wrapper := struct{ registry.Registry }{w.client}
+	for ctx.Err() == nil {
+		if lease, err := client.Lock(ctx, wrapper, Counter, LeaseTTL); err == nil {
+			w.incrementUnder(ctx, lease, history.Polled)
+		}
+		w.rest(ctx, 400*time.Millisecond)
 	}
+}
+
+// increment waits in the counter's queue, and takes its turn.
+func (w *worker) increment(ctx context.Context) {
+	if lease, err := w.lockInOrder(ctx, Counter); err == nil {
+		w.incrementUnder(ctx, lease, history.Locked)
+	}
+}
+
+// incrementUnder reads the counter, writes it, and releases the lock.
+func (w *worker) incrementUnder(ctx context.Context, lease *client.Lease, use history.Use) {
 	defer lease.Release(ctx)
-	seen := w.observe(lease, history.Locked)
+	seen := w.observe(lease, use)
 	defer w.look(lease, seen)
 	last, err := w.client.RecentEvents(ctx, Counter, 1, registry.PageRequest{})
 	if err != nil {

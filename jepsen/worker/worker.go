@@ -52,6 +52,8 @@ type Options struct {
 	Hosts string `json:"hosts,omitempty"`
 	// Locks makes the worker use locks instead of running jobs.
 	Locks bool `json:"locks,omitempty"`
+	// Polls makes the worker do nothing but poll for the lock of [Counter].
+	Polls bool `json:"polls,omitempty"`
 	// Began is when the history began.
 	Began time.Time `json:"began"`
 	// CA and Token are empty where nodes have no certificates.
@@ -105,6 +107,10 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer w.client.Close()
+	if w.Polls {
+		w.pollForLock(ctx)
+		return nil
+	}
 	// Nobody waits for the holders: a claim that hangs must not delay the end of the program.
 	for i := range heldProcesses {
 		go w.compete(ctx, fmt.Sprint("held-", i+1))

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -25,17 +24,12 @@ func (ws *Workers) startBulk(ctx context.Context, overMs uint64) error {
 	return err
 }
 
-// finishRepair starts a last bulk, waits for the end of all bulks, and notes them. In format 1 the
-// jobs stay failed.
+// finishRepair starts a last bulk, waits for the end of all bulks, and notes them.
 func (ws *Workers) finishRepair(ctx context.Context) {
 	var bulks []registry.BulkRecord
 	for started, ended := false, false; !ended && ctx.Err() == nil; ws.rest(ctx, 0, 100*time.Millisecond) {
 		if !started {
-			err := ws.startBulk(ctx, 0)
-			if errors.Is(err, registry.ErrUnsupported) {
-				return
-			}
-			started = err == nil
+			started = ws.startBulk(ctx, 0) == nil
 		} else if read, err := registry.Collect(ctx, ws.outside.ListBulks); err == nil {
 			bulks, ended = read, true
 			for _, b := range bulks {

@@ -41,13 +41,9 @@ type callers struct {
 	open atomic.Int64
 }
 
-// runCallers begins when the format of the cluster has limits, and goes on until the load ends.
+// runCallers sets the first limits, and then runs the callers until the load ends.
 func (ws *Workers) runCallers(load context.Context) {
 	c := &callers{Workers: ws}
-	// The call is not noted: an old node may leave its outcome unknown, and it changes nothing.
-	for load.Err() == nil && ws.outside.RemoveLimit(load, registry.LimitTarget{Key: "unused"}) != nil {
-		ws.rest(load, 100*time.Millisecond, 300*time.Millisecond)
-	}
 	for _, first := range []history.LimitChange{{Target: printer, Running: new(uint64(1)), Starts: printerRate}, {Target: customers, Running: new(uint64(1))}} {
 		for load.Err() == nil && !c.change(first) {
 			ws.rest(load, 100*time.Millisecond, 300*time.Millisecond)

@@ -42,10 +42,10 @@ func (ws *Workers) pause(ctx context.Context) {
 	ws.paused = new(history.Pause)
 	untilAnswered(ctx, func() error {
 		record, err := ws.outside.PauseSchedule(ctx, scheduleKey, "")
-		switch code := registry.CodeOf(err); {
+		switch {
 		case err == nil && record.Paused != nil:
 			ws.paused.FromMs = int64(record.Paused.AtMs)
-		case code == registry.CodeNotFound, code == registry.CodeUnsupported, code == registry.CodeInvalidArgument:
+		case errors.Is(err, registry.ErrNotFound):
 			ws.paused, err = nil, nil
 		}
 		return err
@@ -112,9 +112,6 @@ func (ws *Workers) scheduledJobs(ctx context.Context) (jobs []history.Job, err e
 // isSettled tells whether the schedule has gone on behind the time of a job.
 func (ws *Workers) isSettled(ctx context.Context, job history.Job) bool {
 	record, err := ws.schedule(ctx, worker.Schedule)
-	if errors.Is(err, registry.ErrUnsupported) || err == nil && record.Name == "" {
-		return ws.look(ctx, &job) == nil && job.Record != nil // workers submit, in the order of the times
-	}
 	return err == nil && int64(record.NextMs) > job.TimeMs
 }
 

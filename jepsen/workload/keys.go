@@ -15,19 +15,14 @@ import (
 )
 
 const (
-	// keyFormat is the first storage format that has keys.
-	keyFormat = 3
 	// serialBacklog limits the queue of a serial key, which the last worker can only drain one by one.
 	serialBacklog = 4
 	// debouncePeriod is about the time between two submissions, so that some arrive during a run.
 	debouncePeriod = 150 * time.Millisecond
 )
 
-// submitWithKeys waits for a format with keys, and then submits under each key until the load ends.
+// submitWithKeys submits under each key until the load ends.
 func (ws *Workers) submitWithKeys(load context.Context) error {
-	for load.Err() == nil && !ws.hasFormat(load, keyFormat) {
-		ws.rest(load, 200*time.Millisecond, 400*time.Millisecond)
-	}
 	var submitting sync.WaitGroup
 	keys := history.Keys()
 	failures := make([]error, len(keys))

@@ -14,9 +14,6 @@ import (
 
 // Locks is the locks workload: [Workers] that use lease handles instead of running jobs.
 type Locks struct {
-	// OldClient, if it is set before Start, is a binary that contends for the counter by polling.
-	OldClient string
-
 	workers  *Workers
 	running  sync.WaitGroup
 	failures [workerCount + 1]error
@@ -41,15 +38,16 @@ func (l *Locks) Start(load context.Context) {
 	for i := range workerCount {
 		l.running.Go(func() { l.failures[i] = l.workers.runSlot(load, i) })
 	}
-	if l.OldClient != "" {
-		l.running.Go(func() { l.failures[workerCount] = l.runOldClient(load) })
-	}
+	l.running.Go(func() { l.failures[workerCount] = l.runPoller(load) })
 }
 
-// runOldClient neither kills nor pauses the client, which gets a turn only every few seconds.
-func (l *Locks) runOldClient(load context.Context) error {
-	old := NewWorkers(l.workers.recorder, nil, nil, nil, []string{l.OldClient}, l.workers.options)
-	p, err := old.start("old-client", 0)
+// runPoller runs a worker that polls for the counter's lock. That worker is neither killed nor
+// paused, because it gets a turn only every few seconds.
+func (l *Locks) runPoller(load context.Context) error {
+	options := l.workers.options
+	options.Polls = true
+	poller := NewWorkers(l.workers.recorder, nil, nil, nil, l.workers.program, options)
+	p, err := poller.start("poller", 0)
 	if err != nil {
 		return err
 	}

@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// permitFormat is the first storage format that has permits and budgets.
-	permitFormat = 4
 	// openMeteredTrees keeps steps waiting under every key, and leaves the last worker little to do.
 	openMeteredTrees = 4
 	// meteredLabel is the key of the label that all jobs of a metered tree inherit. Its value is the root's ID.
@@ -33,7 +31,7 @@ type meteredTree struct {
 	raises map[string][]history.Raise
 }
 
-// meter waits for a format with permits, and then submits and tends metered trees until the load ends.
+// meter sets the limits of the steps, and then submits and tends metered trees until the load ends.
 func (ws *Workers) meter(load context.Context) {
 	for load.Err() == nil && !ws.limitSteps(load) {
 		ws.rest(load, 200*time.Millisecond, 400*time.Millisecond)
@@ -62,9 +60,6 @@ func (ws *Workers) meter(load context.Context) {
 
 // limitSteps sets the limits of the steps' keys, and reports whether metered trees can be submitted.
 func (ws *Workers) limitSteps(ctx context.Context) bool {
-	if !ws.hasFormat(ctx, permitFormat) {
-		return false
-	}
 	perMs := uint64(history.StepWindow.Milliseconds())
 	for key, limit := range map[string]registry.Limit{
 		history.SlotKey: {Running: new(uint64(history.StepSlots))},

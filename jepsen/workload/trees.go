@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	// treeFormat is the first storage format that has trees.
-	treeFormat = 3
 	// openTrees limits the trees that are tended at once.
 	openTrees = 8
 	// treeLabel is the key of the label that all jobs of a tree inherit. Its value is the root's ID.
@@ -45,7 +43,7 @@ type tree struct {
 	straggler string
 }
 
-// growTrees waits for a format with trees, and then submits and tends trees until the load ends.
+// growTrees submits and tends trees until the load ends.
 func (ws *Workers) growTrees(load context.Context) {
 	for load.Err() == nil && !ws.prepareTrees(load) {
 		ws.rest(load, 200*time.Millisecond, 400*time.Millisecond)
@@ -78,7 +76,7 @@ func (ws *Workers) growTrees(load context.Context) {
 
 // prepareTrees sets the limit and the retention rules, and reports whether trees can be submitted.
 func (ws *Workers) prepareTrees(ctx context.Context) bool {
-	if !ws.hasFormat(ctx, treeFormat) || ws.ExpiresTrees && ws.setRetention(ctx) != nil {
+	if ws.ExpiresTrees && ws.setRetention(ctx) != nil {
 		return false
 	}
 	return ws.outside.SetLimit(ctx, registry.LimitTarget{Key: worker.TreeLimitKey}, registry.Limit{Running: new(uint64(history.TreeSlots))}) == nil

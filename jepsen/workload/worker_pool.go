@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -90,12 +89,6 @@ func (ws *Workers) rest(ctx context.Context, least, most time.Duration) {
 	case <-time.After(least + time.Duration(ws.draw(int(most-least)))):
 	case <-ctx.Done():
 	}
-}
-
-// hasFormat reports whether the cluster is known to have reached a storage format.
-func (ws *Workers) hasFormat(ctx context.Context, format uint32) bool {
-	status, err := ws.outside.ClusterStatus(ctx)
-	return err == nil && slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.Format >= format })
 }
 
 // Run submits jobs and has workers do them until the load ends. The error says why

@@ -79,7 +79,7 @@ func All() []Workload {
 			SDKs: true, Failures: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
 		},
 		{
-			Name: "locks", Help: "a counter under client.Lock, also with canceled waits and a client of 0.6.0; slots, temporary locks, and lease handles that share a lease, follow a failed release or expire; holders and waiters are killed and paused too",
+			Name: "locks", Help: "a counter under client.Lock, also with canceled waits and a client that polls; slots, temporary locks, and lease handles that share a lease, follow a failed release or expire; holders and waiters are killed and paused too",
 			SDKs: true, Locks: true,
 		},
 		{Name: "grants", Help: "grant, revoke, transfer and list handles, one or two at a time, and delete session scopes", turn: (*actor).grantTurn},
