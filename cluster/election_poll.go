@@ -25,7 +25,7 @@ func (c *crashWatch) pollWhileSuspecting(s suspicion) {
 	var wait time.Duration
 	for _, voter := range c.otherVoters(s.leader) {
 		if string(voter.ID) < c.config.ID {
-			wait += firstPollDelay
+			wait += pollSpacing
 		}
 	}
 	_, isVoter, _ := c.raft.member(c.config.ID)
