@@ -45,7 +45,7 @@ func TestCommit_IsDurableOnMajority(t *testing.T) {
 			noRecords(config)
 			stores[config.ID] = &unevenStore{LogStore: config.Storage.LogStore, random: rand.New(rand.NewPCG(seed, uint64(len(stores)))), most: 6 * time.Millisecond}
 			config.Storage.LogStore = stores[config.ID]
-			// More than one request holds, as always: raft 1.7.3 cannot go back to a snapshot
+			// More than one request holds, as always: Raft cannot go back to a snapshot
 			// from entries behind it, which it was sent before its answer was lost.
 			config.TrailingLogs = 4 * maxAppendEntries
 			config.Limits.Installs = 1000

@@ -78,7 +78,7 @@ func (e *elections) note(request any) {
 }
 
 // watchLeader announces leader changes, and makes Raft campaign promptly once the leader is silent.
-// Raft 1.7.3 checks only every one to two heartbeat timeouts, so it may take three to notice.
+// Raft checks only every one to two heartbeat timeouts, so it may take three to notice.
 func (e *elections) watchLeader(announce func()) {
 	// A buffer of one is enough, because listeners look up the current leader themselves.
 	changes := make(chan raft.Observation, 1)
@@ -147,7 +147,7 @@ func (e *elections) withoutSilentLeader(request any) any {
 // address if the leader is silent, because Raft denies every other candidate. Raft's log messages
 // then name the leader as the candidate.
 //
-// Raft 1.7.3 neither stores nor sends the marked address. It calls DecodePeer in its main loop,
+// Raft neither stores nor sends the marked address. It calls DecodePeer in its main loop,
 // where the leader cannot change before the comparison.
 func (w *watchedTransport) DecodePeer(encoded []byte) raft.ServerAddress {
 	encoded, isPreVote := bytes.CutPrefix(encoded, []byte(preVoteMark))

@@ -55,8 +55,7 @@ func (c *crashWatch) checkAlarm(s suspicion, campaigned bool) {
 		if !reappeared {
 			continue
 		}
-		// A node of an older release sends no first term.
-		if firstTerm != 0 && firstTerm <= s.term {
+		if firstTerm <= s.term {
 			c.suspend(s)
 		}
 		return

@@ -94,7 +94,7 @@ func (c *crashWatch) poll(s suspicion) {
 	}
 }
 
-// ask sends an ordinary pre-vote request, which changes no term and which older nodes understand.
+// ask sends an ordinary pre-vote request, which changes no term.
 func (c *crashWatch) ask(voter raft.Server, term uint64, end logEnd) (granted bool) {
 	transport, ok := c.config.Transport.(raft.WithPreVote)
 	if !ok {

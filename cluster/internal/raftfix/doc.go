@@ -1,4 +1,4 @@
-// Package raftfix holds the self-contained workarounds for hashicorp/raft 1.7.3.
+// Package raftfix holds the self-contained workarounds for hashicorp/raft.
 //
 // Each one plugs into an interface that the library already has:
 //
