@@ -84,6 +84,7 @@ func TestExitCode_UsageError(t *testing.T) {
 		{"process list --addrs=", "--addrs"},
 		{"token create --name n --role app --kinds ,", "--kinds"},
 		{"token create --name n --role submitter --kinds=", "--kinds"},
+		{"token create --name n --role app --kinds=", "--kinds"},
 		{"token create --name n --role app --kind-prefixes=", "--kind-prefixes"},
 		{"token create --name n --role app --outbox=", "--outbox"},
 		{"process list --log-level loud", "--log-level"},

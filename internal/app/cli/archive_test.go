@@ -84,7 +84,7 @@ func TestArchiveHint_JobNotFound(t *testing.T) {
 	}
 	expectHint("job await gone", "job list --status any")
 
-	nodetest.Eventually(t, "the archive is registered", func() error { return s.client.RegisterArchive(t.Context(), "a", "") })
+	s.check(s.client.RegisterArchive(t.Context(), "a", ""))
 	for _, command := range []string{
 		"job get gone", "job await gone", "job logs gone", "job logs gone --follow", "job history gone", "job tree gone",
 		"job value gone result", "job value gone 1", "job signal gone go", "job cancel gone", "job retry gone",

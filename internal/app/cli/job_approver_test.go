@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -31,10 +30,8 @@ func TestJobAnswer_AsAnApprover(t *testing.T) {
 	for _, id := range []string{"a", "b"} {
 		_, err = c.RegisterProcess(t.Context(), journal.NewJob(id, "refund", registry.JSON("null")))
 		s.check(err)
-		nodetest.Eventually(t, "the cluster has format 5", func() error {
-			_, err := c.AppendEvent(t.Context(), id, request, nil)
-			return err
-		})
+		_, err = c.AppendEvent(t.Context(), id, request, nil)
+		s.check(err)
 	}
 	says := func(command string, code int, text string) {
 		t.Helper()

@@ -221,9 +221,6 @@ func (c sharedClient) Close() error { return c.desk.Close() }
 // newNodeDesk returns a desk whose commands reach a real node.
 func newNodeDesk(t *testing.T) *desk {
 	nodes := nodetest.Start(t, 1, nil)
-	if err := nodes.Nodes[nodes.AwaitLeader()].AwaitFormat(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	c, err := client.Dial(nodes.Addrs())
 	if err != nil {
 		t.Fatal(err)

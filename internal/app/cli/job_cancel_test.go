@@ -118,14 +118,12 @@ func cancelThrough(d *desk, flags string, cancel func(string, registry.ProcessEv
 	return d.run(strings.Fields("job cancel run " + flags)...)
 }
 
-func TestJobCancel_ForceOnOldCluster(t *testing.T) {
+func TestJobCancel_ForceWithoutEffectFails(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
-	for want, response := range map[string]error{"made an ordinary request": nil, "was not canceled": registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "format")} {
-		got := cancelThrough(d, "--force --output json", func(string, registry.ProcessEventAppendRequest) error { return response })
-		if decode[registry.ErrorJSON](t, got.stderr).Code != "Unsupported" || !strings.Contains(got.stderr, want) {
-			t.Errorf("want %q: %+v", want, got)
-		}
+	got := cancelThrough(d, "--force", func(string, registry.ProcessEventAppendRequest) error { return nil })
+	if got.code != cmdline.ExitError || !strings.Contains(got.stderr, "is still running") {
+		t.Errorf("%+v", got)
 	}
 }
 

@@ -110,10 +110,10 @@ func TestControlFlags(t *testing.T) {
 	d.shows(t, "job get line", `on failure own .*`+strings.TrimSpace(both))
 }
 
-func TestScheduleSet_OlderClientKeepsControls(t *testing.T) {
+func TestScheduleSet_OmittedControlsStay(t *testing.T) {
 	d := newDesk(t)
 	d.must(strings.Fields("schedule set s --kind a --cron @daily --budget tokens=5 --cancel-over-budget --lock-budget --on-failure mark")...)
-	// A client of 0.4.0 knows the amounts of a budget, and one of 0.3.0 not even those.
+	// The first write has only the amounts of the budget, and the second no budget at all.
 	for _, known := range [][]work.Option{{work.Budget(work.Units{"tokens": 6})}, nil} {
 		if err := work.SetSchedule(t.Context(), d, work.ScheduleSpec{Name: "s", Kind: "a", Times: "@hourly", Options: known}); err != nil {
 			t.Fatal(err)

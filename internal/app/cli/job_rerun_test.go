@@ -99,14 +99,8 @@ func TestJobContinue_Plan(t *testing.T) {
 	d.server = otherPlan{Server: d, plan: &registry.ContinuePlan{Discarded: 2, Reopened: 2, Questions: questions}}
 	d.sees("job continue p --dry-run", "(0 failed, 0 succeeded, 2 open)", "reopens 2 questions: refund (approvers: ada, bob), ship (approvers: not restricted)")
 
-	d.server = otherPlan{Server: d, err: registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown field 5")}
-	d.shows(t, "job continue p --rerun pay --dry-run", `cannot use --rerun: unknown field 5`)
+	d.sees("job continue p --dry-run", "read 99 and perhaps more")
 
-	d.server = otherPlan{Server: d} // like a node of 0.5.0
-	d.shows(t, "job continue p --dry-run", `read 99 and perhaps more it would be ready immediately$`)
-	d.shows(t, "job continue p", `^id p .* p will keep read 0, .* and perhaps more$`)
-
-	d.failAtSteps("p")
 	d.server = otherPlan{Server: d, err: errors.New("too slow")}
 	d.shows(t, "job continue p", `^id p .* cannot show the plan of this repair: too slow$`)
 }

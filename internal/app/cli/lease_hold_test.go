@@ -125,16 +125,6 @@ func TestLeaseHold(t *testing.T) {
 			}
 		}
 	})
-	t.Run("polls an older node, or says which version it needs", func(t *testing.T) {
-		d := newDesk(t)
-		d.server = withoutQueue{d}
-		if got := hold(d, "--register --wait", "echo ran"); got.stdout != "ran\n" {
-			t.Errorf("%+v", got)
-		}
-		if got := hold(d, "--temporary", "echo ran"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "0.7") {
-			t.Errorf("%+v", got)
-		}
-	})
 	t.Run("reports a loss that it notices only after the command has exited", func(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
@@ -217,13 +207,6 @@ func (r *releasedForWaiter) AcquireLock(ctx context.Context, request registry.Lo
 		err = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: lease.ProcessID, LeaseToken: lease.LeaseToken})
 	}
 	return outcome, err
-}
-
-// withoutQueue is a desk that responds as a node of 0.6.0 does.
-type withoutQueue struct{ *desk }
-
-func (withoutQueue) AcquireLock(context.Context, registry.LockRequest) (registry.LockOutcome, error) {
-	return registry.LockOutcome{}, &registry.Error{Code: registry.CodeUnsupported}
 }
 
 // jumpingLeaseClock is a desk whose leases age by an hour when a file appears.

@@ -78,22 +78,6 @@ func TestLock_UsageErrors(t *testing.T) {
 	}
 }
 
-type withoutLocks struct{ *desk }
-
-func (withoutLocks) ListLocks(context.Context, registry.LockFilter, registry.PageRequest) (registry.Page[registry.LockStatus], error) {
-	return registry.Page[registry.LockStatus]{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method")
-}
-
-func TestLock_OlderNode(t *testing.T) {
-	d := newDesk(t)
-	d.server = withoutLocks{d}
-	for _, verb := range []string{"list", "observe"} {
-		if got := d.run("lock", verb); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "needs Holdfast 0.7 on every node") {
-			t.Errorf("lock %s returned %+v", verb, got)
-		}
-	}
-}
-
 func TestLock_UserTextStaysText(t *testing.T) {
 	const name, owner = "locks/a\u202eb", "host\u202ec"
 	d := newDesk(t)

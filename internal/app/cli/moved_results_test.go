@@ -42,7 +42,7 @@ func TestMovedResults_ContinueAndHistory(t *testing.T) {
 		return got == result, err
 	})
 
-	// A result stays inline before the cluster has its format, and if a busy machine makes the store slow.
+	// A result stays inline if a busy machine makes the store slow.
 	var id string
 	tries := 0
 	nodetest.Eventually(t, "a moved result", func() error {

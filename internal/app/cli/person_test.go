@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/issuertest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
@@ -61,7 +60,7 @@ func TestPerson(t *testing.T) {
 	}
 	const name = " oidc/corp/ann@example.com"
 	ann := signedIn(time.Now())
-	nodetest.Eventually(t, "the cluster has format 6", func() error { return try(ann, "job questions", 0, "") })
+	s.check(try(ann, "job questions", 0, ""))
 	s.check(try(ann, "job list", 1, "ann@example.com has the role approver"))
 	s.check(try(operator, "token list", 0, name))
 

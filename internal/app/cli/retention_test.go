@@ -19,7 +19,7 @@ func TestRetentionSet_WhenFullAfter(t *testing.T) {
 	if got := d.must("retention", "set", "--completed", "24h", "--when-full-after", "1h"); !strings.Contains(got, "when full, deleted after 1h0m0s") {
 		t.Errorf("the command prints\n%s", got)
 	}
-	// A released client omits the field.
+	// A write that omits the field keeps the stored value.
 	if err := d.SetRetention(t.Context(), registry.RetentionRule{CompletedMs: 2 * hour}); err != nil {
 		t.Fatal(err)
 	}

@@ -17,12 +17,12 @@ import (
 
 type workerListKey struct{}
 
-// ListWorkers returns the list in the desk's context. Without one it acts like a released node.
+// ListWorkers returns the list in the desk's context. Without one, the list is empty and complete.
 func (d *desk) ListWorkers(ctx context.Context, _ registry.WorkerQuery) (registry.WorkerList, error) {
 	if list, ok := ctx.Value(workerListKey{}).(registry.WorkerList); ok {
 		return list, nil
 	}
-	return registry.WorkerList{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method")
+	return registry.WorkerList{Complete: true}, nil
 }
 
 func (d *desk) ReportWorker(context.Context, registry.WorkerReport) error { return nil }
@@ -39,11 +39,11 @@ func TestWorkerList_ShowsUnservedKinds(t *testing.T) {
 	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{
 		Workers: []registry.Worker{
 			{Name: "new", Host: "h", Version: "v1", Slots: 10, Running: 2, Hung: 3, Kinds: []string{"email", "sms"}, LastContactMs: new(uint64(3000))},
-			{Name: "old", Running: 1, Kinds: []string{"fax"}},
+			{Name: "curl", Running: 1, Kinds: []string{"fax"}},
 		},
 		Total: 3, Complete: true, Unserved: []registry.WorkCount{{Kind: "emial", Ready: 1}},
 	})
-	d.shows(t, "worker list", `new h v1 2/10 \(3 hung\) 3s ago email, sms old - - 1/\? - fax showing 2 of 3 workers`)
+	d.shows(t, "worker list", `new h v1 2/10 \(3 hung\) 3s ago email, sms curl - - 1/\? - fax showing 2 of 3 workers`)
 	d.shows(t, "process get a", "status queued worker "+jobtext.NoWorkerText)
 	for _, args := range []string{"worker list", "queue", "job list"} {
 		d.shows(t, args, "emial: "+jobtext.NoWorkerText+"$")
@@ -107,7 +107,7 @@ func TestJobGet_ShowsProgressAndOpenWaits(t *testing.T) {
 
 	for want, parking := range map[string]registry.Parking{
 		"signal paid, an answer to approve": {Signals: []string{"paid"}, Questions: []string{"approve"}},
-		"a signal or an answer":             {}, // as a worker of 0.3.0 suspends a job
+		"a signal or an answer":             {}, // a stored suspension may name neither
 	} {
 		parking.EventTypes = []string{work.EventSignal}
 		if err := d.Park(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: d.claim("p", "w").LeaseToken}, parking); err != nil {
@@ -150,31 +150,4 @@ func TestJobStatus_ExplainsCrashIsolation(t *testing.T) {
 	d.work("q", "sms") // time passes with a write
 	d.shows(t, "job get p", "crash isolation it has lost two leases in a row")
 	d.shows(t, "job list", "crash isolation")
-}
-
-// olderNode serves no view, like a node of 0.3.0.
-type olderNode struct{ *desk }
-
-func (n olderNode) GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error) {
-	record, err := n.desk.GetProcess(ctx, id)
-	record.View = nil
-	return record, err
-}
-
-func (n olderNode) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-	return n.desk.ListProcesses(registry.WithOptions(ctx, registry.CallOptions{}), filter, page)
-}
-
-func TestJobStatus_OlderNodeGivesNoWrongPhase(t *testing.T) {
-	d := newDesk(t)
-	d.server = olderNode{d}
-	if _, err := work.Submit(t.Context(), d, "order", 1, work.ID("p")); err != nil {
-		t.Fatal(err)
-	}
-	d.shows(t, "job get p", "status queued kind order")
-	d.shows(t, "job list", " p order queued ")
-	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "2")
-	d.claim("p", "w")
-	d.shows(t, "job get p", "status running worker w progress 2 kind order")
-	d.shows(t, "job list", " p order running ")
 }

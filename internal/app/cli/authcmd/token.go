@@ -83,8 +83,7 @@ give the new one the same name.`,
 		if cmd.Flags().Changed("outbox") && request.Outbox == "" {
 			return cmdline.Usagef("--outbox", "--outbox is empty: name an outbox, or leave the flag out")
 		}
-		// For the older roles, released versions accept an empty list.
-		if cmd.Flags().Changed("kinds") && len(request.Kinds)+len(request.KindPrefixes) == 0 && (request.Role == registry.RoleSubmitter || request.Role == registry.RoleApprover) {
+		if cmd.Flags().Changed("kinds") && len(request.Kinds)+len(request.KindPrefixes) == 0 {
 			return cmdline.Usagef("--kinds", "--kinds is empty: name a kind, or leave the flag out")
 		}
 		return nil

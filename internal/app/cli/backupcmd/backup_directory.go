@@ -77,7 +77,7 @@ func rotate(newest string, summary *fsm.Summary, keep int) (lost []string, err e
 // was recovered. Nodes that have lost their disks form an empty cluster, whose scheduled backups must
 // not displace the only copy of the data.
 func lastOfLostClusters(files []string, newest *fsm.Summary) (lost []string) {
-	// Only a recovery records a takeover at index 1. Format 1 records none.
+	// Only a recovery records a takeover at index 1. A backup of format 1 has no takeovers.
 	if len(newest.Takeovers) == 0 || newest.Takeovers[0].Index == 1 {
 		return nil
 	}

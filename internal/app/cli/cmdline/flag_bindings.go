@@ -90,7 +90,7 @@ func BindWord[T ~uint8, P interface {
 		f.Words = append(f.Words, P(&word).String())
 	}
 	f.Parse = func(text string) error {
-		// The help and the manual use the US spelling, and the released enum values do not.
+		// The help and the manual use the US spelling, and the enum values do not.
 		if text == "canceled" && slices.Contains(f.Words, "cancelled") {
 			text = "cancelled"
 		}

@@ -27,7 +27,7 @@ the budget, and RESERVED is the sum of the estimates of running steps.
 --add raises the nearest budget that has the unit. Steps that are waiting for it then proceed.
 A job that has failed or was canceled stays so until "job continue", which keeps what has been spent.
 Only an operator may raise a locked budget.
-Each run of the command adds again. Budgets need storage format 4.`,
+Each run of the command adds again.`,
 		Example: "  holdfast job budget research-17\n  holdfast job budget research-17 --add microdollars=2000000",
 		Args:    cmdline.JobSubject.OneID(),
 	}

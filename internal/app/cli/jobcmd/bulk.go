@@ -149,7 +149,7 @@ or retry that the reason refers to. The reasons are:
   no_such_step      it has no result for the step given by --from, or no match for a --rerun
   needs_from        it needs another --from or --rerun: continue it by ID with --dry-run to see why.
                     If --rerun names an undo that has succeeded in this job, it needs no repair
-  needs_format      it is unsafe before the cluster has format 3: finish the upgrade
+  needs_format      the storage format of that time made it unsafe: start a new operation
   retried           "job retry" made a copy: continue the right one by ID
   duplicate         another job has its unique key
   parent_finished   its parent has finished or is being canceled: continue the parent, or

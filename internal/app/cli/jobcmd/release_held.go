@@ -19,8 +19,8 @@ import (
 // releasedAtOnce is the size of a page whose jobs are released concurrently, so that they share commits.
 const releasedAtOnce = 200
 
-// releasesHeld adds --held to the command `release`. It starts no bulk operation, because released
-// formats have no action that changes limit keys.
+// releasesHeld adds --held to the command `release`. It starts no bulk operation, because no bulk
+// action changes limit keys.
 func (g *group) releasesHeld(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec) {
 	held := cmd.Flags().Bool("held", false, "release from the hold of a restore, and keep any delay or suspension")
 	endWaits := cmd.RunE

@@ -28,8 +28,6 @@ func (g *group) continueOne(ctx context.Context, s remote.Server, id string, how
 		return err
 	case previewErr != nil:
 		g.term.Notice("cannot show the plan of this repair: %v", previewErr)
-	case preview.Plan == nil:
-		g.term.Remark(id + " will " + previewText(preview, how.Restart))
 	default:
 		for _, line := range planLines(preview.Plan, ui.MaxListed) {
 			g.term.Remark(line)
@@ -59,7 +57,6 @@ func (g *group) previewOne(ctx context.Context, s remote.Server, id string, how 
 	})
 }
 
-// planLines returns nothing for a leader of 0.5.0, which sends no plan.
 func planLines(p *registry.ContinuePlan, maxNames int) []string {
 	if p == nil {
 		return nil

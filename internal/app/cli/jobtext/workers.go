@@ -12,21 +12,12 @@ import (
 const (
 	NoWorkerText   = "no worker has asked for this kind"
 	KindDeniedText = "the token may not use this kind, so its jobs and workers are hidden: use a token that covers it"
-	IncompleteText = "the list may be incomplete: a new leader needs 90s to hear from all workers, and longer for older ones that are busy"
+	IncompleteText = "the list may be incomplete: a new leader needs 90s to hear from all workers, and longer for busy ones that send no reports"
 )
 
-func ListWorkers(ctx context.Context, s remote.Server, query registry.WorkerQuery) (registry.WorkerList, error) {
-	workers, ok := s.(registry.Workers)
-	if !ok {
-		return registry.WorkerList{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not list workers")
-	}
-	return workers.ListWorkers(ctx, query)
-}
-
-// UnservedKinds returns nothing on error, because it only adds a hint to another result, and the
-// cluster may be too old to list workers.
+// UnservedKinds returns nothing on error, because it only adds a hint to another result.
 func UnservedKinds(ctx context.Context, s remote.Server) []registry.WorkCount {
-	list, _ := ListWorkers(ctx, s, registry.WorkerQuery{Limit: 1})
+	list, _ := s.ListWorkers(ctx, registry.WorkerQuery{Limit: 1})
 	return list.Unserved
 }
 

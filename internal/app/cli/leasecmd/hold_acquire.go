@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
-	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -30,8 +29,7 @@ func (g *group) acquire(ctx context.Context, s remote.Server, processID string, 
 		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
 	}
 	lease, err := claim()
-	// If both calls are rejected, as for an invalid ID, scripts expect the error of the registration.
-	if flags.register && (errors.Is(err, registry.ErrNotFound) || retry.Permanent(err)) {
+	if flags.register && errors.Is(err, registry.ErrNotFound) {
 		if err := locks.Register(ctx, s, processID, flags.kind); err != nil {
 			return nil, err
 		}

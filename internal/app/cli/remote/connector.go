@@ -46,6 +46,7 @@ type Server interface {
 	registry.Values
 	registry.Archiving
 	registry.Outboxes
+	registry.Workers
 	Close() error
 }
 

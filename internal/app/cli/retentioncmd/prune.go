@@ -74,7 +74,7 @@ a process partly deleted; run it again to finish. Raise --timeout for large dele
 				t.Row("deleted processes", ui.Number(report.PrunedProcesses))
 				t.Row("deleted events", ui.Number(report.PrunedEvents))
 				t.Row("last updated before", ui.Time(cutoffMs))
-				if status, _ := s.GetArchive(ctx); status.Last > status.Cursor.Position { // an older cluster has none
+				if status, _ := s.GetArchive(ctx); status.Last > status.Cursor.Position { // the call only adds a hint
 					t.Line("The archive has yet to store " + describeBacklog(&status) + ", whose memory is freed only then.")
 				}
 			})

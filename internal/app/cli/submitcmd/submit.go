@@ -56,7 +56,7 @@ If another job holds the --unique or --debounce key, that job's ID is printed.
 
 --signal sends a signal to the unfinished job that holds the --unique key, or submits the job with
 that signal. If the job completes before it reads the signal, a successor gets it. --id then
-identifies this one signal. It needs storage format 4.
+identifies this one signal.
 
 --wait prints the result instead of the ID. The exit code then reflects the outcome: 0 succeeded,
 5 failed, 6 canceled, 7 abandoned. A job fails only when it has used up --max-failures. The wait
@@ -65,10 +65,9 @@ the job. To limit the job itself, use --attempt-timeout or --total-timeout.
 
 --budget caps what the steps of the job and of its descendants spend, in units that their code
 reports. A step that would exceed it fails with budget_exhausted, or with --wait-for-budget waits
-for "job budget --add". Budgets need storage format 4.
+for "job budget --add".
 
 --on-failure names the kind of a job that is created if this one fails, times out or is abandoned.
-It needs storage format 5, as do --cancel-over-budget and --lock-budget.
 
 --jobs submits up to 1,000,000 jobs from a JSON Lines file, or from stdin with -. Each line is an
 object such as {"kind":"resize","input":{"file":"a.png"},"id":"a"}, and may also have the job API's

@@ -36,11 +36,10 @@ func (g *group) workerList() *cobra.Command {
 		Long: `Lists the workers that are waiting for a job, are running one, or have called in the last 90
 seconds, followed by the kinds of jobs that none of them has asked for.
 
-SLOTS shows the jobs that a worker is running, and how many it can run at once. Workers of
-version 0.2.0 or older, and most HTTP workers, report neither their capacity nor their version,
-and may be silent for a minute while they wait for a job. A hung handler has not returned although
-its attempt is over. Restart a worker that has some: it gives only a limited number of their slots
-to other jobs.
+SLOTS shows the jobs that a worker is running, and how many it can run at once. Most HTTP workers
+report neither their capacity nor their version, and may be silent for a minute while they wait for
+a job. A hung handler has not returned although its attempt is over. Restart a worker that has some:
+it gives only a limited number of their slots to other jobs.
 
 A second table counts the jobs and workers of each handler version, for the kinds that have versions:
 
@@ -53,7 +52,7 @@ begins it. "job list --kind KIND --handler-version N" lists the jobs.`,
 		Example: "  holdfast worker list\n  holdfast worker list --kind email --output json",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			list, err := jobtext.ListWorkers(ctx, s, query)
+			list, err := s.ListWorkers(ctx, query)
 			if err != nil {
 				return err
 			}
