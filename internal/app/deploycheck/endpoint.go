@@ -33,8 +33,8 @@ const (
 	maxPollWait     = 10 * time.Second
 )
 
-// listen starts the endpoint on the loopback interface. oldSDK is called for a request that is meant for a node.
-func (s *session) listen(oldSDK func()) (*endpoint, error) {
+// listen starts the endpoint on the loopback interface. It calls onNodeRequest for a request that is meant for a node.
+func (s *session) listen(onNodeRequest func()) (*endpoint, error) {
 	listener, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("listen for the worker: %w", err)
@@ -46,7 +46,7 @@ func (s *session) listen(oldSDK func()) (*endpoint, error) {
 		if !isOurs {
 			const grpcPreface = "PRI"
 			if r.Method == grpcPreface || strings.HasPrefix(r.URL.Path, httpapi.Prefix) {
-				oldSDK()
+				onNodeRequest()
 			}
 			http.NotFound(w, r)
 			return

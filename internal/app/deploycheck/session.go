@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // session is one run of the worker. The checker's lock guards it.
@@ -38,9 +39,9 @@ var (
 	errFinished = errors.New("every job has its verdict")
 	errOverdue  = errors.New("a replay is overdue")
 	errStalled  = errors.New("the worker takes no more jobs")
-	errSilent   = errors.New("the worker did not report for the check within --start-timeout, and was killed. If its SDK is older than the check, " +
-		"or it does not get this command's environment, it may have run real jobs meanwhile: see `holdfast worker list`")
-	errOldSDK = errors.New("the worker's SDK is older than the check, and tried to connect as a real worker: upgrade it")
+	errSilent   = errors.New("the worker did not report for the check within --start-timeout, and was killed. If it uses no SDK, " +
+		"or does not get this command's environment, it may have run real jobs meanwhile: see `holdfast worker list`")
+	errRealWorker = errors.New("the worker ignored " + rules.CheckVariable + ", and tried to connect as a real worker: use a current SDK, and pass the variable on to it")
 )
 
 // otherWorkersWait is how long a program with several workers has to start the next one.
@@ -52,7 +53,7 @@ func (c *checker) runWorker(outer context.Context, load func(handlerSet)) (again
 	ctx, end := context.WithCancelCause(outer)
 	defer end(nil)
 	s := &session{checker: c, inFlight: make(map[string]*replay)}
-	endpoint, err := s.listen(func() { end(errOldSDK) })
+	endpoint, err := s.listen(func() { end(errRealWorker) })
 	if err != nil {
 		return false, err
 	}
@@ -151,8 +152,8 @@ func (s *session) afterEnd(cause error, output string) (again bool) {
 		return false
 	}
 	s.report.WorkerOutput = output
-	restarts := s.Attach == nil && cause != errOldSDK
-	if cause == errOldSDK || len(s.inFlight) == 0 && !(restarts && s.progressed) {
+	restarts := s.Attach == nil && cause != errRealWorker
+	if cause == errRealWorker || len(s.inFlight) == 0 && !(restarts && s.progressed) {
 		s.addFinding(Finding{Verdict: Unchecked, Message: s.describe(cause)})
 		return false
 	}

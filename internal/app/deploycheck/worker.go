@@ -2,10 +2,8 @@ package deploycheck
 
 import (
 	"context"
-	"debug/buildinfo"
 	"fmt"
 	"io"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -42,8 +40,9 @@ func (c *checker) startWorker(ctx context.Context, e *endpoint, output io.Writer
 	return running.Wait, nil
 }
 
-// environment returns the worker's variables. Only the first is for a current SDK. An older one ignores it, and
-// would run real jobs. The others lead that to the endpoint, take its credentials, and make any node reject it.
+// environment returns the worker's variables. An SDK needs only the first. A worker that ignores it
+// would run real jobs, so the others lead that worker to the endpoint, remove its credentials, and
+// make every node reject it.
 func environment(e *endpoint) []string {
 	return []string{
 		rules.CheckVariable + "=" + e.url,
@@ -59,12 +58,8 @@ func (noLease) Lost() <-chan struct{}    { return nil }
 func (noLease) Err() error               { return nil }
 func (noLease) TrustLeft() time.Duration { return 0 }
 
-var (
-	// launchers run a command without the caller's environment.
-	launchers = []string{"docker", "docker-compose", "podman", "podman-compose", "nerdctl", "kubectl", "ssh", "sudo", "doas"}
-	// releasesWithoutCheck are the versions of the Go module that ignore the check.
-	releasesWithoutCheck = []string{"v0.1.0", "v0.2.0", "v0.3.0"}
-)
+// launchers run a command without the caller's environment.
+var launchers = []string{"docker", "docker-compose", "podman", "podman-compose", "nerdctl", "kubectl", "ssh", "sudo", "doas"}
 
 // ValidateCommand rejects a command that is known to start a real worker in spite of the check.
 func ValidateCommand(command []string) error {
@@ -72,16 +67,6 @@ func ValidateCommand(command []string) error {
 	passesVariable := slices.ContainsFunc(command, func(arg string) bool { return strings.Contains(arg, rules.CheckVariable) })
 	if slices.Contains(launchers, name) && !passesVariable {
 		return fmt.Errorf("%s would not pass %s on, so the worker would run real jobs: run the check where the worker runs", name, rules.CheckVariable)
-	}
-	path, _ := exec.LookPath(command[0]) // starting it reports the error
-	info, err := buildinfo.ReadFile(path)
-	if err != nil { // it is not a Go binary
-		return nil
-	}
-	for _, module := range info.Deps {
-		if module.Path == "github.com/holdfast-registry/holdfast" && module.Replace == nil && slices.Contains(releasesWithoutCheck, module.Version) {
-			return fmt.Errorf("%s is built with Holdfast %s, which is older than the check, so it would run real jobs: upgrade it", name, module.Version)
-		}
 	}
 	return nil
 }

@@ -15,6 +15,6 @@ func TestValidateCommand(t *testing.T) {
 		t.Errorf("a launcher that passes the variable on is rejected: %v", err)
 	}
 	if err := ValidateCommand(os.Args[:1]); err != nil {
-		t.Errorf("a binary of this module is rejected: %v", err)
+		t.Errorf("an ordinary binary is rejected: %v", err)
 	}
 }
