@@ -11,7 +11,6 @@ import (
 func TestJobNotFound_PointsToTheArchive(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	b := openBrowser(t, s.front.URL)
 	const page, advice = "process?id=%3Cb%3Eimport", "holdfast archive get '<b>import'"
 	b.open(page)

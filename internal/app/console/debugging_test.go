@@ -290,7 +290,6 @@ func testDroppedLog(t *testing.T, s *site, b *browser) {
 
 func testLogRetention(t *testing.T, _ *site, b *browser) {
 	s := startSite(t, 1, func(c *node.Config) { c.StreamRetention = time.Millisecond })
-	check(t, s.Nodes[0].AwaitFormat(t.Context()))
 	s.submit(t, "brief", "brief")
 	claimed := s.next(t, "brief")
 	s.log(t, claimed, 1, "tool", "hello\n")

@@ -46,7 +46,7 @@ func TestEveryDay(t *testing.T) {
 		{"the focus is never lost", testFocus},
 		{"every page has names for a screen reader, and fits a dark phone", testEveryPage},
 		{"a token for some kinds sees its pages without limits and repairs", testSomeKinds},
-		{"an older leader breaks no page", testOlderLeader},
+		{"a page shows the error of a search, and does not say that all is well", testFailedSearch},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			defer s.front.answers.Clear()
@@ -332,31 +332,11 @@ func testSomeKinds(t *testing.T, s *site, b *browser) {
 	}
 }
 
-func testOlderLeader(t *testing.T, s *site, b *browser) {
-	s.submit(t, "old", "old-1")
-	refuse := func(when func(request string) bool) {
-		for _, method := range []string{"SearchProcesses", "Activity"} {
-			s.front.answers.Store(method, answer(func(request string) (int, any) {
-				if !when(request) {
-					return 0, nil
-				}
-				return http.StatusNotImplemented, map[string]string{"code": "Unsupported", "message": "unknown method"}
-			}))
-		}
-	}
-	refuse(func(request string) bool { return !strings.Contains(request, `"stale"`) }) // the leader alone is old
-	b.open("processes?kind=old")
-	b.listed("old-1")
-	b.open("")
-	b.see("Last hour")
-
-	refuse(func(string) bool { return true })
-	for address, text := range map[string]string{
-		"": "need attention cannot be listed", "processes": "page is unavailable until all nodes are upgraded",
-		"activity": "page is unavailable until all nodes are upgraded", "process?id=old-1": "Queued for the next available worker",
-	} {
+func testFailedSearch(_ *testing.T, s *site, b *browser) {
+	s.front.reject("SearchProcesses", http.StatusNotImplemented, "Unsupported")
+	for _, address := range []string{"", "processes"} {
 		b.open(address)
-		b.see(text)
+		b.see("Rejected.")
 		b.await("it does not say that all is well", `!document.body.innerText.includes('Nothing needs attention')`)
 	}
 }

@@ -12,7 +12,6 @@ import (
 func TestFailureHandler_LinksBothJobs(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	b := openBrowser(t, s.front.URL)
 	s.submit(t, "import", "<b>import", func(r *registry.ProcessRegistration) { r.OnFailure = "mark-failed" })
 	b.open("process?id=%3Cb%3Eimport")
@@ -27,7 +26,7 @@ func TestFailureHandler_LinksBothJobs(t *testing.T) {
 
 	// A handler stays due only while the state is full, so the proxy supplies these states.
 	for text, state := range map[string]registry.FailureHandler{"due, not created yet": {Due: true}, "canceled by an operator": {Canceled: true}} {
-		failed, err := s.GetProcess(t.Context(), "<b>import")
+		failed, err := s.GetProcess(registry.WithView(t.Context()), "<b>import")
 		check(t, err)
 		failed.Runs.FailureHandler = &state
 		s.front.answers.Store("GetProcess", answer(func(string) (int, any) { return http.StatusOK, failed }))

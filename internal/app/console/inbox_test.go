@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,7 +64,6 @@ func TestInbox(t *testing.T) {
 		{"failed answers", testFailedAnswers},
 		{"hostile text", testHostileQuestion},
 		{"filter and pages", testInboxPages},
-		{"older nodes", testQuestionsOfOlderNodes},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			defer s.front.answers.Clear()
@@ -379,27 +377,6 @@ func testInboxPages(t *testing.T, in *inbox) {
 	in.await("the filter is in the URL", `location.search === '?kind=refund&label=test%3Dfilter-and-pages' && !document.querySelector('main[aria-busy]')`)
 	in.click("Next 25")
 	in.await("the rest is shown", `[...document.querySelectorAll('.question .hint a')].map((link) => link.text).join() === 'page-25'`)
-}
-
-func testQuestionsOfOlderNodes(t *testing.T, in *inbox) {
-	in.ask("refund", "old-1", 500)
-	var allAreOld atomic.Bool
-	in.site.front.answers.Store("ListQuestions", answer(func(request string) (int, any) {
-		if strings.Contains(request, `"stale"`) && !allAreOld.Load() {
-			return 0, nil
-		}
-		return http.StatusNotImplemented, map[string]string{"code": "Unsupported", "message": "unknown method"}
-	}))
-	in.openOwn()
-	in.see("Refund order 17?")
-
-	allAreOld.Store(true)
-	in.openOwn()
-	in.see("unavailable until all nodes are upgraded")
-	in.open("process?id=old-1")
-	in.typeInto("[name=json]", "true")
-	in.click("Send answer")
-	in.returns("old-1", "true")
 }
 
 // testOpenQuestions uses work.Ask, whose questions are stored differently and have no prompt.

@@ -3,12 +3,10 @@
 package console_test
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -16,13 +14,6 @@ func TestThePanelTellsEntriesApart(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
-	nodetest.Eventually(t, "the cluster has format 3", func() error {
-		status, err := s.ClusterStatus(t.Context())
-		if err == nil && status.Members[0].Format < 3 {
-			return errors.New("it has an older one")
-		}
-		return err
-	})
 	const id, hour = "order-17", 3_600_000
 	s.submit(t, "order", id)
 	claimed := s.next(t, "order")

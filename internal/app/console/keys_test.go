@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -17,10 +16,7 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
-	nodetest.Eventually(t, "the cluster accepts keys", func() error {
-		_, err := work.Submit(t.Context(), s, "turn", nil, work.ID("first"), work.Serial("<b>chat</b>"))
-		return err
-	})
+	s.submit(t, "turn", "first", work.Serial("<b>chat</b>"))
 	s.submit(t, "turn", "second", work.Serial("<b>chat</b>"))
 	b.open("process?id=second")
 	b.openDetails()
@@ -44,7 +40,6 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 func TestTurnsOfAChat(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	s.runWorker(t, handleAsking)
 	tab := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
 	const chat = "<b>chat</b>&id=7#"

@@ -48,7 +48,6 @@ func TestSignInWithKubelogin(t *testing.T) {
 			RootCAs: poolOf(t, web.CA), Rules: []oidc.Rule{{Group: "staff", Role: registry.RoleOperator}},
 		}}
 	})
-	check(t, cluster.Nodes[cluster.AwaitLeader()].AwaitFormat(t.Context()))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: poolOf(t, web.CA)}}
 	t.Cleanup(transport.CloseIdleConnections)
 	jar, err := cookiejar.New(nil)

@@ -43,7 +43,6 @@ func TestLocks(t *testing.T) {
 		{"filter and pages", testLockPages},
 		{"a handover is shown in its order", testLockHandover},
 		{"a lease is read with a view", testLeaseReadsAskForViews},
-		{"an older node", testLocksOnAnOlderNode},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			test.run(t, s, b.in(t))
@@ -221,20 +220,9 @@ func testLeaseReadsAskForViews(t *testing.T, s *site, b *browser) {
 	}
 }
 
-func testLocksOnAnOlderNode(t *testing.T, s *site, b *browser) {
-	s.front.answers.Store("ListLocks", answer(func(string) (int, any) {
-		return http.StatusNotFound, map[string]string{"code": "Unsupported", "message": "unknown method"}
-	}))
-	b.open("locks")
-	b.see("Locks need Holdfast 0.7.", "until all nodes are upgraded", "holdfast lease list")
-	b.open("process?id=locks/free")
-	b.see("Free lock")
-}
-
 func TestLocks_ObserverMayOnlyRead(t *testing.T) {
 	t.Parallel()
 	s := startTLSSite(t)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	s.holdLock(t, "locks/leader", "host-a")
 	b := openBrowser(t, "https://"+s.Nodes[0].HTTPAddr())
 	b.logIn(s, "ben", registry.RoleObserver)

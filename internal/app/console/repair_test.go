@@ -18,7 +18,6 @@ import (
 func TestRepairDialog(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
 	t.Run("3 of 200 items", func(t *testing.T) { testRepairOfAMap(t, s, b.in(t)) })
 	t.Run("handled failures", func(t *testing.T) { testRerun(t, s, b.in(t)) })

@@ -18,7 +18,6 @@ import (
 func TestADivergedJobShowsWhatToDo(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
 	s.submit(t, "order", "order-17")
 	worker := registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1", Liveness: registry.LeaseOwnerLiveness{Kind: registry.LivenessOpaque}}

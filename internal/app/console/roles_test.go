@@ -19,7 +19,6 @@ import (
 func TestRoles(t *testing.T) {
 	t.Parallel()
 	s := startTLSSite(t)
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	b := openBrowser(t, "https://"+s.Nodes[0].HTTPAddr())
 	for _, test := range []struct {
 		name string

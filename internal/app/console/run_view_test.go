@@ -23,7 +23,6 @@ func TestTheRunView(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *site, *browser)

@@ -72,7 +72,6 @@ func startCompany(t *testing.T) *company {
 			Rules: []oidc.Rule{{Group: "staff", Role: registry.RoleOperator}},
 		}}
 	})
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	s.runWorker(t, handleApproval)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: poolOf(t, web.CA, clusterCA)}}
 	t.Cleanup(transport.CloseIdleConnections)

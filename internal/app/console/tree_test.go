@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -16,10 +15,7 @@ func TestATreeIsShown(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
-	nodetest.Eventually(t, "the cluster accepts a cleanup timeout", func() error {
-		_, err := work.Submit(t.Context(), s, "research", nil, work.ID("run"), work.CleanupTimeout(time.Hour))
-		return err
-	})
+	s.submit(t, "research", "run", work.CleanupTimeout(time.Hour))
 	claimed := s.next(t, "research")
 	_, err := s.RecordFirstStarted(t.Context(), "run", registry.ProcessStarted{Owner: claimed.Lease.Owner, StartedAtMs: 1}, claimed.Lease.Fence())
 	check(t, err)

@@ -14,7 +14,6 @@ func TestUsageAndBudgets(t *testing.T) {
 	t.Parallel()
 	s, ctx := startSite(t, 1), t.Context()
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
-	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(ctx))
 	const root = "<b>run</b>"
 	tokens := func(n uint64) []registry.Amount { return []registry.Amount{{Unit: "tokens", Value: n}} }
 	rates := []registry.UnitRate{{Unit: "constructor", Amount: 5, PerMs: 1000}, {Unit: "tokens", Amount: 90_000, PerMs: 3_600_000}}

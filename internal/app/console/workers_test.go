@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -48,7 +47,7 @@ func TestWorkersAndCutLists(t *testing.T) {
 	stub("ListWorkers", registry.WorkerList{Complete: true, HandlerVersions: stranded, Workers: []registry.Worker{
 		times("polling", 0, 20_000, 0), times("full", 2, 9000, 600_000), times("draining", 1, 2000, 9000),
 		times("exited", 0, 4000, 4000), times("killed", 1, 4000, 4000), times("killed when full", 2, 40_000, 600_000),
-		{Name: "of an older leader", LastContactMs: new(uint64(50_000))}, {Name: "before the election", Running: 1},
+		{Name: "has not polled", LastContactMs: new(uint64(50_000))}, {Name: "before the election", Running: 1},
 	}})
 	b.open("workers")
 	b.cells(".workers td.state", "Idle,Busy,Busy,Disconnected,Disconnected,Disconnected,Idle,Unknown")
@@ -72,10 +71,8 @@ func TestWorkers_HandlerVersions(t *testing.T) {
 	defer b.fine()
 	begin := func(id string, versions ...registry.HandlerVersion) {
 		s.submit(t, "order", id)
-		nodetest.Eventually(t, "the cluster has format 4", func() error {
-			_, err := s.ClaimNext(t.Context(), registry.ClaimNextRequest{Owner: worker, TTLMs: 600_000, Limit: 1, Kinds: []string{"order"}, Start: true, HandlerVersions: versions})
-			return err
-		})
+		_, err := s.ClaimNext(t.Context(), registry.ClaimNextRequest{Owner: worker, TTLMs: 600_000, Limit: 1, Kinds: []string{"order"}, Start: true, HandlerVersions: versions})
+		check(t, err)
 	}
 	begin("unversioned")
 	begin("versioned", registry.HandlerVersion{Kind: "order", Version: 2})

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -19,14 +18,11 @@ func TestRunView_Workflow(t *testing.T) {
 	}
 	for id, obstacle := range map[string]string{"trip-1": "", "trip-2": "release"} {
 		s.submit(t, "trip", id)
-		var claims []registry.ClaimedProcess
-		nodetest.Eventually(t, "a workflow can start", func() (err error) {
-			claims, err = s.ClaimNext(t.Context(), registry.ClaimNextRequest{
-				Owner: worker, TTLMs: 3_600_000, Limit: 1, Kinds: []string{"trip"},
-				Workflows: []registry.WorkflowHandler{{Kind: "trip", Language: "python", Version: 1}},
-			})
-			return err
+		claims, err := s.ClaimNext(t.Context(), registry.ClaimNextRequest{
+			Owner: worker, TTLMs: 3_600_000, Limit: 1, Kinds: []string{"trip"},
+			Workflows: []registry.WorkflowHandler{{Kind: "trip", Language: "python", Version: 1}},
 		})
+		check(t, err)
 		record(t, s, id,
 			journal.Entry{Kind: journal.KindResult, Path: "flight", Value: registry.JSON("1")},
 			journal.Entry{Kind: journal.KindFired, Path: "work.sleep/1.0"},

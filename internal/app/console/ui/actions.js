@@ -21,7 +21,7 @@ export function actionsOf(record, lease, history) {
   return [
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', method: 'UpdateProcess', act: () => runNow(id, noun(record)) },
     signals(record).length > 0 && { name: 'Signal', method: 'SignalJob', act: () => signal(record) },
-    lease && record.view?.phase !== 'queued' && { name: 'Take from worker', method: 'ReleaseForRetry', act: () => release(id, lease, noun(record)) },
+    lease && record.view.phase !== 'queued' && { name: 'Take from worker', method: 'ReleaseForRetry', act: () => release(id, lease, noun(record)) },
     { name: 'Cancel', method: 'CancelJob', act: () => cancel(record, noun(record)) },
   ].filter(Boolean)
 }

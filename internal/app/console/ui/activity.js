@@ -1,6 +1,6 @@
 // How much work came and went in the last hours, and how long it took, by kind.
 
-import { optional, readKept } from './api.js'
+import { readKept } from './api.js'
 import { chart } from './chart.js'
 import { changed, h } from './dom.js'
 import { kindAddress } from './links.js'
@@ -14,12 +14,9 @@ const spans = new Map([['15m', ['15 minutes', 900_000]], ['1h', ['1 hour', 3_600
 
 const lastOf = (params) => spans.has(params.get('last')) ? params.get('last') : '1h'
 
-const readActivity = (last) => readKept('Activity', { span_ms: spans.get(last)[1] })
+export const loadActivity = (last = '1h') => readKept('Activity', { span_ms: spans.get(last)[1] })
 
-// loadActivity returns nothing if the cluster does not tell it.
-export const loadActivity = (last = '1h') => optional(readActivity(last))
-
-export const load = (params) => readActivity(lastOf(params))
+export const load = (params) => loadActivity(lastOf(params))
 
 export function show(activity, params) {
   const heading = h('h1', {}, title(params))

@@ -65,8 +65,8 @@ function checkSession(response, error) {
 }
 
 // request returns a successful response with its body unread. options are those of fetch.
-export async function request(method, options, accept = 'large-values, view') {
-  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': accept }
+export async function request(method, options) {
+  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': 'large-values, view' }
   const secret = token.get()
   if (secret) headers.Authorization = `Bearer ${secret}`
   // Following a redirect to an identity provider would fail just as an unreachable node does.
@@ -74,8 +74,6 @@ export async function request(method, options, accept = 'large-values, view') {
   if (response.ok) return response
   const error = await errorOf(response)
   if (!secret) checkSession(response, error)
-  // A node of 0.3.0 does not split the header at commas, and a browser cannot send it twice.
-  if (error?.code === 'Unsupported' && accept !== 'large-values') return request(method, options, 'large-values')
   throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`))
 }
 
@@ -100,9 +98,8 @@ export async function read(method, request = {}) {
     try {
       return await call(method, request)
     } catch (error) {
-      // During an upgrade the leader may lack a call that this node has. The node then answers itself.
-      if (!['NoLeader', 'NotLeader', 'Unsupported'].includes(error.code)) throw error
-      if (error.code !== 'Unsupported') staleUntil = Date.now() + 10_000
+      if (!['NoLeader', 'NotLeader'].includes(error.code)) throw error
+      staleUntil = Date.now() + 10_000
     }
   }
   return call(method, { ...request, read_level: 'stale' })
@@ -126,7 +123,7 @@ export async function readKept(method, request) {
 // forget drops the kept answers, after an action or for another page.
 export const forget = () => kept.clear()
 
-// optional turns an answer that this version or this token does not get into undefined.
+// optional turns an answer that this token does not get into undefined.
 export const optional = (answer) => answer.catch((error) => {
-  if (!['Unsupported', 'PermissionDenied'].includes(error.code)) throw error
+  if (error.code !== 'PermissionDenied') throw error
 })

@@ -125,7 +125,7 @@ function failed(error) {
   if (known) return say([`${error.message} Showing the last data received.`, error.advice && [' ', error.advice]])
   say('')
   update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Job'} not found.` : error.heading ?? 'The request failed.')),
-    h('p', {}, error.code === 'Unsupported' ? 'This page is unavailable until all nodes are upgraded.' : error.message),
+    h('p', {}, error.message),
     error.advice && h('p', {}, error.advice)))
 }
 

@@ -4,7 +4,7 @@
 import { request, token } from './api.js'
 
 /**
- * While the caller is unknown, as on an older node, everything is offered and the node decides.
+ * While the caller is unknown, everything is offered and the node decides.
  * @type {{name: string, role: string, answers_as?: string[] | null, calls: Record<string, boolean>, secret: string | null} | undefined}
  */
 let caller

@@ -84,7 +84,7 @@ async function groupsOf(filter, action) {
  * @returns {Promise<Data>}
  */
 export async function load(params) {
-  const { filter } = queryOf(await withDefaultRoots(new URLSearchParams({ ...Object.fromEntries(params), status: 'failed', time: 'ended' })))
+  const { filter } = queryOf(withDefaultRoots(new URLSearchParams({ ...Object.fromEntries(params), status: 'failed', time: 'ended' })))
   // A child that is being retried has not affected its root yet, so it is always included.
   const [failed, retrying] = await Promise.all([groupsOf(filter, 'continue'), groupsOf({ status: 'running', stuck: true, kind: params.get('kind') || undefined }, 'cancel')])
   return { failed, retrying }

@@ -94,8 +94,7 @@ export class History {
       do {
         const page = await read('journal/EventsAfter', { process_id: this.id, after_sequence: this.through, page: { size: 5000 } })
         for (const event of page.events) this.add(event)
-        // A node of 0.3.0 leaves no event out, and sends no `through`.
-        this.through = Math.max(this.through, page.through ?? page.events.at(-1)?.sequence ?? 0)
+        this.through = Math.max(this.through, page.through)
         this.more = page.more
       } while (this.more && onPage())
     }

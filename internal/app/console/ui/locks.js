@@ -40,18 +40,12 @@ export async function load(params) {
   /** @type {Data} */
   const data = { locks: [], next: params.get('page') ?? '' }
   for (let calls = 0; calls < mostCalls; calls++) {
-    const page = await call('ListLocks', { filter, page: { size: pageSize - data.locks.length, token: data.next } }).catch(explain)
+    const page = await call('ListLocks', { filter, page: { size: pageSize - data.locks.length, token: data.next } })
     data.locks.push(...page.locks ?? [])
     data.next = page.next_page_token ?? ''
     if (!data.next || data.locks.length === pageSize) break
   }
   return data
-}
-
-/** @param {Error & {code: string}} error */
-function explain(error) {
-  if (error.code !== 'Unsupported') throw error
-  throw Object.assign(error, { heading: 'Locks need Holdfast 0.7.', advice: ['Until then, ', h('code', {}, 'holdfast lease list'), ' shows the holders.'] })
 }
 
 /** @param {Data} data */

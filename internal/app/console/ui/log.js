@@ -47,7 +47,7 @@ export class Log {
       this.problem = ''
     } catch (error) {
       const { code, message } = /** @type {Error & {code: string}} */ (error)
-      this.absent = ['Unsupported', 'PermissionDenied', 'NotFound', 'InvalidArgument'].includes(code)
+      this.absent = ['PermissionDenied', 'NotFound', 'InvalidArgument'].includes(code)
       this.problem = this.absent ? '' : message
     }
     transcript.following = false

@@ -200,8 +200,8 @@ function processTimes(record, lease, now) {
   if (last && status.state === 'failed') last.kind = 'failed'
   let { state } = status
   if (state === 'running') {
-    if (record.view?.failing) state = 'retrying'
-    else if (record.view && record.view.phase !== 'running') state = 'waiting'
+    if (record.view.failing) state = 'retrying'
+    else if (record.view.phase !== 'running') state = 'waiting'
   }
   return { state, spans: [{ kind: 'life', from, to }, ...attempts.filter((span) => span.from >= from && span.to >= span.from)] }
 }

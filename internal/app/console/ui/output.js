@@ -71,7 +71,7 @@ export class Output {
       }
     } catch (error) {
       const { code, message } = /** @type {Error & {code: string}} */ (error)
-      this.absent = !stream && ['Unsupported', 'PermissionDenied', 'NotFound', 'InvalidArgument'].includes(code)
+      this.absent = !stream && ['PermissionDenied', 'NotFound', 'InvalidArgument'].includes(code)
       this.problem = message
     }
     this.redraw()

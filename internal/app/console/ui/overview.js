@@ -1,7 +1,7 @@
 // The first page: what needs a person, then how much work there is, then the nodes.
 
 import { allCharts, loadActivity } from './activity.js'
-import { call, now, optional, read } from './api.js'
+import { call, now, read } from './api.js'
 import { aroundAll } from './around.js'
 import { h } from './dom.js'
 import { kindAddress } from './links.js'
@@ -20,8 +20,8 @@ const dayMs = 86_400_000
 export async function load() {
   const [cluster, rest] = await Promise.allSettled([call('ClusterStatus'), Promise.all([
     read('WorkCounts'),
-    optional(read('SearchProcesses', { query: { filter: { status: 'any' }, needs_look: true }, page: { size: shown } })),
-    optional(read('SearchProcesses', { query: { filter: { status: 'failed', roots: true, ended_since_ms: Math.floor(now()) - dayMs }, order: 'ended' }, page: { size: 2 * shown } })),
+    read('SearchProcesses', { query: { filter: { status: 'any' }, needs_look: true }, page: { size: shown } }),
+    read('SearchProcesses', { query: { filter: { status: 'failed', roots: true, ended_since_ms: Math.floor(now()) - dayMs }, order: 'ended' }, page: { size: 2 * shown } }),
     aroundAll(),
     loadActivity(),
     unserved(),
@@ -29,7 +29,7 @@ export async function load() {
   if (cluster.status === 'rejected') throw cluster.reason
   if (!rest.value) return { cluster: cluster.value, failed: rest.reason }
   const [work, look, failures, around, activity, alone] = rest.value
-  const recent = failures?.records.filter(({ id }) => !look?.records.some((listed) => listed.id === id)).slice(0, shown)
+  const recent = failures.records.filter(({ id }) => !look.records.some((listed) => listed.id === id)).slice(0, shown)
   return { cluster: cluster.value, work: work.counts.map((kind) => ({ ...kind, unserved: alone.has(kind.kind) })), look, recent, around, activity }
 }
 
@@ -50,7 +50,6 @@ export function show({ cluster, work, look, recent, around, activity, failed }, 
       questions > 0 && h('p', { 'data-key': 'questions' }, h('a', { href: 'inbox' }, `${count(questions, 'question is', 'questions are')} waiting for a person`), '.'),
       h('p', {}, told.text)),
     failed && cluster.leader && h('p', { class: 'empty' }, failed.message),
-    work && !look && h('p', { class: 'empty' }, 'Jobs that need attention cannot be listed until all nodes are upgraded.'),
     found.length > 0 && h('section', { 'data-key': 'found' }, h('h2', {}, 'Cluster health'), findings(found)),
     budgets.length > 0 && h('section', { 'data-key': 'budgets' }, h('h2', {}, 'Exhausted budgets'), findings(budgets)),
     look?.total > 0 && h('section', { 'data-key': 'look' },

@@ -33,8 +33,7 @@ const eventsPerPage = 50
 // one in the timeline, or undefined to follow the newest.
 let view = {}
 
-const childrenOf = async (id) =>
-  await optional(readKept('SearchProcesses', { query: { filter: { caused_by: id, status: 'any' } }, page: { size: 100 } })) ?? { records: [], total: 0 }
+const childrenOf = (id) => readKept('SearchProcesses', { query: { filter: { caused_by: id, status: 'any' } }, page: { size: 100 } })
 
 export async function load(params) {
   const id = params.get('id')
@@ -70,7 +69,7 @@ async function loadProcess(id) {
   const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
   if (isLock(record)) return { record, lease, history, wakes: wakes.events, children: children.records, childCount: children.total, lock: await readLock(id) }
   const { kind } = record.identity
-  const needsWorker = record.view && !['running', 'finished'].includes(record.view.phase)
+  const needsWorker = !['running', 'finished'].includes(record.view.phase)
   const [around, alone, questions, earliest] = await Promise.all([
     aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history),
     lastRepair(record) && earliestTime(record, history, view), waterfall.readSelected(),
@@ -126,8 +125,8 @@ export function show(data) {
       kind,
       fact('Workflow', record.runs?.workflow),
       times(data),
-      fact(lastRepair(record) ? 'Attempts since repair' : 'Attempts', record.view?.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
-      record.status.state !== 'completed' && fact('Progress', progressBar(record.view?.progress)),
+      fact(lastRepair(record) ? 'Attempts since repair' : 'Attempts', record.view.attempts ? number(record.view.attempts) : !record.runs?.attempts && record.status.state === 'running' && 'none yet'),
+      record.status.state !== 'completed' && fact('Progress', progressBar(record.view.progress)),
       fact('Usage', ownUsage(record)),
       treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
       fact('Steps wait for', stepWaits(record)),
@@ -176,7 +175,7 @@ function omitted({ record: { runs = {} }, lease, children, childCount }) {
 }
 
 // The lease is read by a call of its own, so it may be another than the one in the view.
-const isHolder = (lease, { view }) => lease && lease.owner.owner_id === view?.holder
+const isHolder = (lease, { view }) => lease && lease.owner.owner_id === view.holder
 
 // withTitles returns a record whose waits have the display names of their steps and questions.
 function withTitles(record, { titles }) {
@@ -185,7 +184,7 @@ function withTitles(record, { titles }) {
     if (title && wait.type === 'answer') return { ...wait, name: `“${title}”` }
     return title && wait.type === 'retry' ? { ...wait, name: title } : wait
   }
-  return { ...record, view: record.view && { ...record.view, waits: record.view.waits?.map(titled) } }
+  return { ...record, view: { ...record.view, waits: record.view.waits?.map(titled) } }
 }
 
 // summary leaves the error to the waterfall's panel.
@@ -254,7 +253,7 @@ function holds(record, lease) {
   const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' acquired the lease'], detail: `fencing token ${token}` })
   for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code, message } of past) {
     take(owner, token, from)
-    if (code && record.view?.lock) {
+    if (code && record.view.lock) {
       moments.push({ at, key: `end of ${token}`, ends: true, text: [h('b', {}, short(owner)), ` lost the lease after ${span(at - from)}`], detail: code === 'lease_expired' ? 'It expired.' : message })
       continue
     }
@@ -286,7 +285,7 @@ function present(record, lease, held) {
     return says([isLock(record) ? 'Held by ' : 'Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
   }
   const text = doing(record, now())
-  const due = !isLock(record) && record.view?.waits?.find((wait) => wait.until_ms)?.until_ms
+  const due = !isLock(record) && record.view.waits?.find((wait) => wait.until_ms)?.until_ms
   return says(text[0].toUpperCase() + text.slice(1), due > now() && !text.includes(' until ') && `until ${dayAndClock(due, now())}`)
 }
 

@@ -16,7 +16,7 @@ export const every = 5000
 const pageSize = 100
 
 export async function load(params) {
-  const query = queryOf(await withDefaultRoots(params))
+  const query = queryOf(withDefaultRoots(params))
   const { kind } = query.filter
   const [page, work, all] = await Promise.all([
     search(query, params.get('page') ?? ''), read('WorkCounts'),
@@ -29,7 +29,7 @@ async function search(query, token) {
   try {
     return await read('SearchProcesses', { query, page: { size: pageSize, token } })
   } catch (error) {
-    // The address may have the page of an earlier version, or of another order.
+    // The address may have the page of another order.
     if (!token || error.code !== 'InvalidArgument') throw error
     return { ...await search(query, ''), restarted: true }
   }

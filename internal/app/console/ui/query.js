@@ -1,6 +1,6 @@
 // Which processes a list shows: as an address, as a query for the cluster, and as a form.
 
-import { call, now, optional } from './api.js'
+import { now } from './api.js'
 import { go } from './app.js'
 import { field, h, narrow } from './dom.js'
 import { fromField, toField } from './text.js'
@@ -17,14 +17,10 @@ const texts = { kind: 'kind', key: 'key', id: 'id_prefix', owner: 'owner', cause
 // These filters look for particular processes, which may well be children.
 const wantsRoots = (params) => !['id', 'key', 'owner', 'cause', 'version', 'look'].some((name) => params.get(name))
 
-// A bulk operation can select roots only from format 3 on, and a list shows what one would select.
-let hasRoots = false
-
 // withDefaultRoots adds roots=1 to an address that leaves it open.
-export async function withDefaultRoots(params) {
+export function withDefaultRoots(params) {
   if (params.get('roots') || !wantsRoots(params)) return params
-  hasRoots ||= (await optional(call('ClusterStatus')))?.members.some((member) => member.format >= 3) ?? true
-  return hasRoots ? new URLSearchParams({ ...Object.fromEntries(params), roots: '1' }) : params
+  return new URLSearchParams({ ...Object.fromEntries(params), roots: '1' })
 }
 
 // queryOf throws for what it cannot read. To leave that out would select more than was meant.

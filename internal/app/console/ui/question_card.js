@@ -16,7 +16,7 @@ import { formats } from './text_formats.js'
 import { instant, within } from './words.js'
 
 /**
- * An element of the response of ListQuestions. GetJob has only the name, number and deadline.
+ * An element of the response of ListQuestions.
  * @typedef {object} Question
  * @property {string} process_id
  * @property {string} name
@@ -25,18 +25,12 @@ import { instant, within } from './words.js'
  * @property {string[]} [keys]
  * @property {string[]} [approvers]
  * @property {Record<string, string>} [labels]
- * @property {number} [asked_at_ms]
+ * @property {number} asked_at_ms
  * @property {number} [deadline_ms]
  * @property {string} [title]
  * @property {unknown} [payload]
  * @property {unknown} [schema]
  */
-
-/** @type {Record<string, string>} */
-const problems = {
-  PermissionDenied: 'Your token may not answer this question. Log in as one of its approvers.',
-  Unsupported: 'Questions cannot be answered here until all nodes are upgraded. Use holdfast job answer.',
-}
 
 /** These errors mean that the question or its job is over. */
 const closedCodes = ['ReplayConflict', 'Terminal', 'NotFound']
@@ -337,5 +331,6 @@ function problemOf(code, message) {
   if (unknownCodes.includes(code)) return 'The answer may not have arrived. It is safe to send it again.'
   // The name of the question is on the card, and the room is better used for the reason.
   if (code === 'PayloadRejected') return message.replace(/ of question .*?, which stays open/, '')
-  return problems[code] ?? message
+  if (code === 'PermissionDenied') return 'Your token may not answer this question. Log in as one of its approvers.'
+  return message
 }

@@ -4,7 +4,7 @@
 // One click answers a question, so a card must not move while it is on the page. A closed question
 // keeps its place until the reader clears it or opens a page, and a new one goes to the end.
 
-import { call, isStale, optional, readKept } from './api.js'
+import { readKept } from './api.js'
 import { refresh, visit } from './app.js'
 import { focusPage, h } from './dom.js'
 import { QuestionCard } from './question_card.js'
@@ -31,7 +31,7 @@ const keyOf = ({ process_id: job, number }) => `${number} ${job}`
 function cardFor(question) {
   const key = keyOf(question)
   const known = recent.get(key)
-  // A card that was made from GetJob lacks the payload and the form.
+  // A job that was deleted and submitted again may use the same number for another question.
   const card = known?.question.asked_at_ms === question.asked_at_ms && known ? known : new QuestionCard(question)
   card.problem = ''
   recent.delete(key)
@@ -48,10 +48,10 @@ function cardFor(question) {
  * @param {QuestionCard} card A new one.
  */
 function markRounds(card) {
-  const { process_id: job, name, asked_at_ms: askedAt = 0 } = card.question
+  const { process_id: job, name, asked_at_ms: askedAt } = card.question
   for (const other of recent.values()) {
     const { question } = other
-    if (question.process_id !== job || question.name !== name || (question.asked_at_ms ?? askedAt) >= askedAt) continue
+    if (question.process_id !== job || question.name !== name || question.asked_at_ms >= askedAt) continue
     other.superseded = true
     card.askedAgain = true
   }
@@ -70,7 +70,7 @@ export function cardsOf(open, cut) {
   const listed = new Map(open.map((question) => [keyOf(question), question]))
   const until = cut ? open.at(-1)?.asked_at_ms ?? 0 : Infinity
   for (const [key, card] of cards) {
-    if ((card.question.asked_at_ms ?? 0) < until && !listed.has(key)) card.listed = false
+    if (card.question.asked_at_ms < until && !listed.has(key)) card.listed = false
   }
   for (const [key, question] of listed) {
     if (!cards.has(key) && cards.size >= mostCards) continue
@@ -106,24 +106,6 @@ export function cardList(heading, { cards, full }, namesJobs) {
   ]
 }
 
-/** @type {WeakMap<History, {events: number, open: Question[]}>} */
-const fromGetJob = new WeakMap()
-
-/**
- * Asks a node of 0.3.0. GetJob reads the whole journal, so it is called only after a new event.
- * @param {string} id
- * @param {History} history
- */
-async function withoutPrompts(id, history) {
-  const events = history.more ? -1 : history.events.length
-  if (fromGetJob.get(history)?.events !== events && !isStale()) {
-    /** @type {{questions?: Question[]} | undefined} */
-    const job = await optional(call('GetJob', { job_id: id }))
-    fromGetJob.set(history, { events, open: job?.questions?.map((question) => ({ ...question, process_id: id })) ?? [] })
-  }
-  return fromGetJob.get(history)?.open ?? []
-}
-
 /**
  * Returns the oldest open questions of a job: one more than are shown, if it has more.
  * @param {import('./history.js').ProcessRecord} record
@@ -133,8 +115,8 @@ async function withoutPrompts(id, history) {
 export async function openQuestions(record, history) {
   const possible = history.more || [...history.questions.values()].some((row) => row.state === 'waiting')
   if (record.status.state !== 'running' || !possible) return []
-  const listed = await optional(readKept('ListQuestions', { filter: { process_id: record.id }, page: { size: mostOfJob + 1 } }))
-  return listed ? listed.questions ?? [] : withoutPrompts(record.id, history)
+  const listed = await readKept('ListQuestions', { filter: { process_id: record.id }, page: { size: mostOfJob + 1 } })
+  return listed.questions ?? []
 }
 
 /**

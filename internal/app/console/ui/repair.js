@@ -5,7 +5,7 @@ import { call, now } from './api.js'
 import { ask } from './ask.js'
 import { field, h } from './dom.js'
 import { processAddress } from './links.js'
-import { fromField, shellOperand, short, spaced } from './text.js'
+import { fromField, short, spaced } from './text.js'
 import { count, failure, firstFew, noun, number, within } from './words.js'
 
 /**
@@ -35,7 +35,7 @@ const onceField = () => checkbox('once', 'Also repeat at-most-once jobs and step
 export const rerunField = () => field('Calls to run again (--rerun): one name per line, and * matches any text', h('textarea', { name: 'rerun', rows: 1, spellcheck: 'false' }))
 
 /**
- * Returns the ticked and the typed names. Without any, it returns undefined, because a node of 0.5.0 rejects the field.
+ * Returns the ticked and the typed names. Without any, it returns undefined, so that the request omits the field.
  * @param {Values} values
  */
 export function rerunOf(values) {
@@ -105,14 +105,13 @@ function planLines(plan, history) {
 async function previewContinue(history, values) {
   const { plan, children, handled, handled_by: ancestor, not_before_ms: due } = await call('PreviewContinue', { process_id: history.id, how: continuationOf(values) })
   const lines = [
-    ...plan ? planLines(plan, history) : ['It keeps its ID. The plan is unavailable until all nodes are upgraded.'],
+    ...planLines(plan, history),
     children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
     handled.length > 0 && `The failure of ${firstFew(handled.map((/** @type {string} */ id) => short(id)))} is kept, because it was handled.`,
     due > 0 && `It keeps its delay, and is ready ${within(due, now())}.`,
   ]
   const warnings = [
-    ...plan?.warnings ?? [],
-    !plan && ['from', 'restart'].includes(values.way) && 'Finished steps run again with new idempotency keys, so their effects may happen twice.',
+    ...plan.warnings ?? [],
     ancestor && `${short(ancestor)} has proceeded without it and may have done the work another way.`,
   ]
   return { plan: lines.map((line) => line && h('p', {}, line)), warnings }
@@ -138,9 +137,7 @@ function previewCopy({ id, status, runs, unique, budget, budgets }) {
 /** @type {(record: ProcessRecord, values: Values, key: string) => Promise<string>} */
 async function copy({ id, status }, { reason, another, once }, key) {
   const request = { job_id: id, again: status.state === 'completed' || Boolean(another), include_once: Boolean(once), reason, request_id: key }
-  const { job } = await call('RetryJob', request).catch((error) => {
-    throw error.code === 'Unsupported' ? new Error(`This is unavailable until all nodes are upgraded. Run: holdfast job retry ${shellOperand(id)}`) : error
-  })
+  const { job } = await call('RetryJob', request)
   return processAddress(job.id)
 }
 

@@ -28,16 +28,16 @@ const ends = { completed: 'Completed', failed: 'Failed', cancelled: 'Cancelled',
 
 const styles = { Failed: 'alarm', Retrying: 'alarm', Blocked: 'alarm', Running: 'held', Held: 'held' }
 
-// stateName is one word. A leader of 0.3.0 serves no view, and so no phase.
+// stateName is one word.
 function stateName(record) {
   const { status, view } = record
   if (status.state !== 'running') return ends[status.state] ?? status.state
   if (isLock(record)) return view.holder ? 'Held' : 'Free'
   if (record.runs?.cancellation) return 'Canceling'
-  if (view?.blocked) return 'Blocked'
-  if (view?.failing) return 'Retrying'
-  if (view?.waits?.some((wait) => wait.type === 'limit') && !view.holder) return 'Throttled'
-  return phases[view?.phase] ?? 'Unfinished'
+  if (view.blocked) return 'Blocked'
+  if (view.failing) return 'Retrying'
+  if (view.waits?.some((wait) => wait.type === 'limit') && !view.holder) return 'Throttled'
+  return phases[view.phase] ?? 'Unfinished'
 }
 
 // details says what the state does not.
@@ -49,8 +49,8 @@ function details(record) {
 
 // blockage says that the failing holder of a serial key keeps other jobs from running.
 export function blockage({ view, serial, serial_wait: wait }) {
-  const text = view?.blocked ? ['Blocked by ', processLink(wait.holder), ', which is failing']
-    : view?.blocking && ['Blocks ', h('a', { href: `processes?key=${encodeURIComponent(serial.key)}` }, 'the jobs queued behind it')]
+  const text = view.blocked ? ['Blocked by ', processLink(wait.holder), ', which is failing']
+    : view.blocking && ['Blocks ', h('a', { href: `processes?key=${encodeURIComponent(serial.key)}` }, 'the jobs queued behind it')]
   return text && h('p', { class: 'blockage' }, h('span', { class: 'alarm' }, text))
 }
 
@@ -64,7 +64,7 @@ export function rows(records, order = 'newest') {
       h('td', { class: `state ${styles[state] ?? ''}` }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
       h('td', { class: 'kind' }, short(record.identity.kind)),
       h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record), blockage(record)),
-      h('td', { class: 'attempts' }, !isLock(record) && record.view?.attempts > 0 && number(record.view.attempts)),
+      h('td', { class: 'attempts' }, !isLock(record) && record.view.attempts > 0 && number(record.view.attempts)),
       h('td', { class: 'lasted' }, !isLock(record) && (record.runs?.attempts > 0 || record.first_started) ? ranFor(record) : ''),
       h('td', { class: 'when' }, (order === 'ended' ? finished : submitted)(record)))
   }))

@@ -121,8 +121,8 @@ export const isLock = ({ view }) => Boolean(view?.lock) && view.phase !== 'finis
 // failing returns the failure that the view names: that of an attempt or of a step. A lock does not
 // fail when a holder loses it.
 export const failing = ({ view, runs = {} }) => ({
-  attempt: view?.failing === 'attempt' && !view.lock ? runs.last_failure : undefined,
-  step: view?.failing === 'step' ? runs.failing_steps.at(-1) : undefined,
+  attempt: view.failing === 'attempt' && !view.lock ? runs.last_failure : undefined,
+  step: view.failing === 'step' ? runs.failing_steps.at(-1) : undefined,
 })
 
 // noun is "job" for a process that has a journal, and "process" for any other.
@@ -142,9 +142,8 @@ const awaitedThings = {
   crash_isolation: () => 'crash isolation',
 }
 
-// doing puts the view of an unfinished process into words. A leader of 0.3.0 serves none.
+// doing puts the view of an unfinished process into words.
 export function doing({ view, disposition, runs = {} }, now) {
-  if (!view) return 'unfinished'
   if (view.lock) return view.holder ? `lock held by ${short(view.holder)}` : 'free lock'
   if (view.holder) return `running on ${short(view.holder)}`
   const waits = view.waits ?? []

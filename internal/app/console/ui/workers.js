@@ -29,7 +29,7 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
   const stranded = versions.filter((counts) => counts.needs_newer_worker)
   return [
     h('section', { class: 'lead short' }, h('h1', {}, kind ? `Workers: ${short(kind)}` : 'Workers'),
-      !complete && h('p', {}, 'The list may be incomplete: a new leader needs 90 seconds to hear from all workers, and longer for older ones that are busy.')),
+      !complete && h('p', {}, 'The list may be incomplete: a new leader needs 90 seconds to hear from all workers, and longer for busy ones that send no reports.')),
     kinds.length > 0 && h('section', { 'data-key': 'unserved' }, h('h2', {}, 'Kinds without a worker'),
       h('ul', { class: 'around' }, kinds.map(({ kind, ready, waiting }) => h('li', { 'data-key': kind, 'data-row': true },
         h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), ': ', h('em', {}, noWorker), `. ${number(ready)} queued, ${number(waiting)} waiting.`)))),
@@ -87,7 +87,7 @@ function stateOf({ slots, running, hung, last_contact_ms: silent, last_poll_ms: 
   if (silent === undefined) return 'Unknown'
   const alive = running > 0 ? 'Busy' : 'Idle'
   if (polled < betweenPollsMs) return alive
-  // A leader of 0.3.0 does not tell of polls, and a worker that does not report is silent during one.
+  // A new leader has seen no poll of a busy worker. One that sends no reports is heard only when it renews a lease.
   if (polled === undefined) return silent < (slots ? betweenReportsMs : 70_000) ? alive : 'Disconnected'
   if (silent >= betweenReportsMs) return 'Disconnected'
   if (hung > 0) return 'Busy'
