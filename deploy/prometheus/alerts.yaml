@@ -114,8 +114,8 @@ groups:
           description: 'If the node is the leader, run "holdfast cluster transfer-leadership". Then repair its disk or replace the node.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#slow-disk
       - alert: HoldfastNoSnapshots
-        # A node with a large state lets its log grow further. One of 0.3.0 or older has no such gauge.
-        expr: holdfast_log_bytes_since_snapshot > 512 * 1024 * 1024 unless holdfast_log_bytes_since_snapshot <= 2 * holdfast_snapshot_due_bytes
+        # A node with a large state lets its log grow further.
+        expr: holdfast_log_bytes_since_snapshot > 512 * 1024 * 1024 and holdfast_log_bytes_since_snapshot > 2 * holdfast_snapshot_due_bytes
         for: 15m
         labels:
           severity: warning
@@ -138,7 +138,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The oldest log segment or snapshot on {{ $labels.instance }} is {{ $value | humanizeDuration }} old, which exceeds --log-max-age.'
-          description: 'Deleted data may still be on its disk. Check that the node reaches a leader of 0.6.0 or later, and can write snapshots.'
+          description: 'Deleted data may still be on its disk. Check that the node reaches the leader, and can write snapshots.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/erasure.md#old-files
       - alert: HoldfastLogMaxAgeMissing
         expr: holdfast_log_max_age_seconds == 0 and on (job) max by (job) (holdfast_log_max_age_seconds) > 0

@@ -90,7 +90,6 @@ var outages = []outage{
 	{"a disk takes no snapshots", map[string]string{"n3 holdfast_log_bytes_since_snapshot": "600000000"}, 0, []string{"HoldfastNoSnapshots warning"}},
 	{"a large state has a long log", map[string]string{"holdfast_log_bytes_since_snapshot": "3700000000", "holdfast_snapshot_due_bytes": "3000000000"}, 0, nil},
 	{"a large state gets no snapshots", map[string]string{"n3 holdfast_log_bytes_since_snapshot": "6100000000", "holdfast_snapshot_due_bytes": "3000000000"}, 0, []string{"HoldfastNoSnapshots warning"}},
-	{"a node of 0.3.0 takes no snapshots", map[string]string{"n3 holdfast_log_bytes_since_snapshot": "600000000", "n3 holdfast_snapshot_due_bytes": "_"}, 0, []string{"HoldfastNoSnapshots warning"}},
 	{"a disk damages files", map[string]string{"n3 holdfast_snapshot_corrupt": "1"}, 1, []string{"HoldfastCorruptSnapshot critical"}},
 	{"backups fail", map[string]string{"holdfast_backup_timestamp_seconds": "-100000"}, 70, []string{"HoldfastOldBackup warning"}},
 	{"a certificate expires", map[string]string{"n3 holdfast_certificate_end_timestamp_seconds": "900000"}, 1, []string{"HoldfastCertificateEnds critical"}},
