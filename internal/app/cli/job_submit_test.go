@@ -113,7 +113,7 @@ func TestJobSubmit_Signal(t *testing.T) {
 }
 
 func TestJobSubmit_FileEncodings(t *testing.T) {
-	const lines = "\ufeff" + `{"id":"a","input":"é","labels":{"team":"own"},"limit_keys":["z"]}` + "\r\n\r\n \t\n\ufeff" + `{"id":"b","kind":"other","priority":0}` + "\r\n" + `{"id":""}`
+	const lines = "\ufeff" + `{"id":"a","input":"é","labels":{"team":"own"},"limit_keys":["z"]}` + "\r\n\r\n \t\n" + `{"id":"b","kind":"other","priority":0}` + "\r\n" + `{"id":""}`
 	var wide []byte
 	for _, unit := range utf16.Encode([]rune(lines)) {
 		wide = append(wide, byte(unit), byte(unit>>8))

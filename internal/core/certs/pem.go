@@ -14,17 +14,7 @@ import (
 // maxFileBytes limits the size of a PEM file, which is normally a few kilobytes.
 const maxFileBytes = 1 << 20
 
-// repairPEM undoes what makes [pem.Decode] skip a block: bare carriage returns, and the byte order
-// mark or missing line break at the joint of two concatenated files.
-var repairPEM = strings.NewReplacer("\r\n", "\n", "\r", "\n", "-----\ufeff-----BEGIN", "-----\n-----BEGIN", "----------BEGIN", "-----\n-----BEGIN", "\ufeff", "")
-
-func readFile(path string) ([]byte, error) {
-	text, err := userinput.ReadFile(path, maxFileBytes)
-	if err != nil {
-		return nil, err
-	}
-	return []byte(repairPEM.Replace(string(text))), nil
-}
+func readFile(path string) ([]byte, error) { return userinput.ReadFile(path, maxFileBytes) }
 
 // ErrOnlyKey is returned for a file that holds a private key and no certificate.
 var ErrOnlyKey = errors.New("found a private key but no certificate")

@@ -11,16 +11,28 @@ func TestBundlesKeepEveryCertificate(t *testing.T) {
 	a, b := string(newAuthority(t).Pair().Cert), string(newAuthority(t).Pair().Cert)
 	wide := "\xff\xfe" + strings.Join(strings.Split(a+b, ""), "\x00") + "\x00"
 	for name, content := range map[string]string{
-		"byte order marks":    "\ufeff" + a + "\ufeff" + b,
-		"no final line break": strings.TrimSpace(a) + b,
-		"carriage returns":    strings.ReplaceAll(a+b, "\n", "\r"),
-		"Latin-1 comments":    "# M\xfcller\n" + a + b,
-		"UTF-16":              wide,
+		"byte order mark":  "\ufeff" + a + b,
+		"CRLF":             strings.ReplaceAll(a+b, "\n", "\r\n"),
+		"Latin-1 comments": "# M\xfcller\n" + a + b,
+		"UTF-16":           wide,
 	} {
 		path := filepath.Join(t.TempDir(), "ca.pem")
 		write(t, path, []byte(content))
 		if found, err := ReadCertificates(path); len(found) != 2 {
 			t.Errorf("%s: %d certificates, %v", name, len(found), err)
+		}
+	}
+}
+
+func TestADamagedJointIsReported(t *testing.T) {
+	good := string(newAuthority(t).Pair().Cert)
+	for name, content := range map[string]string{
+		"a second byte order mark": good + "\ufeff" + good,
+		"no line break":            strings.TrimSpace(good) + good,
+		"bare carriage returns":    strings.ReplaceAll(good+good, "\n", "\r"),
+	} {
+		if err := checkBlocks("ca.pem", []byte(content)); err == nil || !strings.HasPrefix(err.Error(), "ca.pem: line ") {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

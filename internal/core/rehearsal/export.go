@@ -17,6 +17,9 @@ func ParseExport(text []byte) (*journal.History, error) {
 	h := new(journal.History)
 	text, err := userinput.Decode(text)
 	if err == nil {
+		err = userinput.CheckUTF8(text)
+	}
+	if err == nil {
 		err = json.Unmarshal(text, h)
 	}
 	if err == nil && h.Record.ID == "" {

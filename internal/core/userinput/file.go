@@ -1,17 +1,18 @@
 // Package userinput reads text files as editors and shells save them, and recognizes values that
-// were not meant literally. It imports only the standard library.
+// were not meant literally.
 package userinput
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // TooLargeError is returned for input that exceeds its size limit.
@@ -68,33 +69,12 @@ func Read(r io.Reader, name string, limit int64) ([]byte, error) {
 // Decode removes a byte order mark, and converts the text to UTF-8 if the mark announces UTF-16,
 // which is what redirection writes in Windows PowerShell. It leaves all other bytes as they are.
 func Decode(raw []byte) ([]byte, error) {
-	if rest, ok := bytes.CutPrefix(raw, []byte{0xff, 0xfe}); ok {
-		return decodeUTF16(rest, binary.LittleEndian)
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
+	// The decoder replaces malformed UTF-16 with U+FFFD, which would silently alter a payload.
+	if before, _, replaced := bytes.Cut(text, []byte("\ufffd")); replaced && !utf8.Valid(raw) {
+		return nil, fmt.Errorf("line %d: the text has a damaged character: correct it, and save the file as UTF-8", 1+bytes.Count(before, []byte("\n")))
 	}
-	if rest, ok := bytes.CutPrefix(raw, []byte{0xfe, 0xff}); ok {
-		return decodeUTF16(rest, binary.BigEndian)
-	}
-	return bytes.TrimPrefix(raw, []byte("\ufeff")), nil
-}
-
-// decodeUTF16 rejects malformed text, which [utf16.Decode] would silently alter.
-func decodeUTF16(raw []byte, order binary.ByteOrder) (text []byte, err error) {
-	for len(raw) >= 2 {
-		r, size := rune(order.Uint16(raw)), 2
-		if utf16.IsSurrogate(r) {
-			if len(raw) < 4 {
-				break
-			}
-			if r, size = utf16.DecodeRune(r, rune(order.Uint16(raw[2:]))), 4; r == utf8.RuneError {
-				break
-			}
-		}
-		text, raw = utf8.AppendRune(text, r), raw[size:]
-	}
-	if len(raw) > 0 {
-		return nil, fmt.Errorf("line %d: the text is not valid UTF-16: save the file as UTF-8", 1+bytes.Count(text, []byte("\n")))
-	}
-	return text, nil
+	return text, err
 }
 
 // CheckUTF8 returns an error that names the first line that is not valid UTF-8.

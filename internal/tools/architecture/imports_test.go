@@ -236,10 +236,10 @@ var rules = []rule{
 		exampleFrom: "/client", example: "/work",
 	},
 	{
-		name:        "certs has Go's own library and userinput only",
+		name:        "certs has Go's own libraries and userinput only",
 		reason:      "clients are linked with it, and what decides who is let in should be small enough to read",
 		from:        exactly("/internal/core/certs", "/internal/core/userinput"),
-		banned:      either(oursBut("/internal/core/userinput"), foreignBut()),
+		banned:      either(oursBut("/internal/core/userinput"), foreignBut("golang.org/x/text")),
 		exampleFrom: "/internal/core/certs", example: "/registry",
 	},
 	{

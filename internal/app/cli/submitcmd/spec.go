@@ -101,8 +101,7 @@ func (g *group) readJobs(ctx context.Context, file string, defaults *jobSpec) ([
 	for text := range bytes.Lines(content) {
 		spec := *defaults
 		spec.line = int(line.Add(1))
-		// Concatenated files have a byte order mark in the middle.
-		if text = bytes.TrimRight(bytes.TrimPrefix(text, []byte("\ufeff")), " \t\r\n"); len(text) == 0 {
+		if text = bytes.TrimRight(text, " \t\r\n"); len(text) == 0 {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
