@@ -10,14 +10,6 @@ import "github.com/holdfast-registry/holdfast/transport/pb"
 
 var _ = math.MaxUint8
 
-func AbandonEvidenceToPB(in registry.AbandonEvidence) *pb.AbandonEvidence {
-	return abandonEvidenceToPB(&in)
-}
-
-func AbandonEvidenceFromPB(m *pb.AbandonEvidence) (registry.AbandonEvidence, error) {
-	return decode(m, "abandonEvidence", (*decoder).abandonEvidence)
-}
-
 func abandonEvidenceToPB(in *registry.AbandonEvidence) *pb.AbandonEvidence {
 	out := new(pb.AbandonEvidence)
 	fillAbandonEvidence(out, in)
@@ -45,10 +37,6 @@ func AbandonRequestToPB(in registry.AbandonRequest) *pb.AbandonRequest {
 	return abandonRequestToPB(&in)
 }
 
-func AbandonRequestFromPB(m *pb.AbandonRequest) (registry.AbandonRequest, error) {
-	return decode(m, "abandonRequest", (*decoder).abandonRequest)
-}
-
 func abandonRequestToPB(in *registry.AbandonRequest) *pb.AbandonRequest {
 	out := new(pb.AbandonRequest)
 	fillAbandonRequest(out, in)
@@ -70,12 +58,6 @@ func (d *decoder) abandonRequest(m *pb.AbandonRequest) registry.AbandonRequest {
 		RequestedAtMs: m.RequestedAtMs,
 		Reason:        m.Reason,
 	}
-}
-
-func ActivityPointToPB(in registry.ActivityPoint) *pb.ActivityPoint { return activityPointToPB(&in) }
-
-func ActivityPointFromPB(m *pb.ActivityPoint) (registry.ActivityPoint, error) {
-	return decode(m, "activityPoint", (*decoder).activityPoint)
 }
 
 func activityPointToPB(in *registry.ActivityPoint) *pb.ActivityPoint {
@@ -113,10 +95,6 @@ func (d *decoder) activityPoint(m *pb.ActivityPoint) registry.ActivityPoint {
 	}
 }
 
-func AlarmToPB(in registry.Alarm) *pb.Alarm { return alarmToPB(&in) }
-
-func AlarmFromPB(m *pb.Alarm) (registry.Alarm, error) { return decode(m, "alarm", (*decoder).alarm) }
-
 func alarmToPB(in *registry.Alarm) *pb.Alarm {
 	out := new(pb.Alarm)
 	fillAlarm(out, in)
@@ -142,12 +120,6 @@ func (d *decoder) alarm(m *pb.Alarm) registry.Alarm {
 	}
 }
 
-func AmountToPB(in registry.Amount) *pb.Amount { return amountToPB(&in) }
-
-func AmountFromPB(m *pb.Amount) (registry.Amount, error) {
-	return decode(m, "amount", (*decoder).amount)
-}
-
 func amountToPB(in *registry.Amount) *pb.Amount {
 	out := new(pb.Amount)
 	fillAmount(out, in)
@@ -170,10 +142,6 @@ func (d *decoder) amount(m *pb.Amount) registry.Amount {
 }
 
 func AnswerInfoToPB(in registry.AnswerInfo) *pb.AnswerInfo { return answerInfoToPB(&in) }
-
-func AnswerInfoFromPB(m *pb.AnswerInfo) (registry.AnswerInfo, error) {
-	return decode(m, "answerInfo", (*decoder).answerInfo)
-}
 
 func answerInfoToPB(in *registry.AnswerInfo) *pb.AnswerInfo {
 	out := new(pb.AnswerInfo)
@@ -212,12 +180,6 @@ func (d *decoder) answerInfo(m *pb.AnswerInfo) registry.AnswerInfo {
 	}
 }
 
-func AppendedEventToPB(in registry.AppendedEvent) *pb.AppendedEvent { return appendedEventToPB(&in) }
-
-func AppendedEventFromPB(m *pb.AppendedEvent) (registry.AppendedEvent, error) {
-	return decode(m, "appendedEvent", (*decoder).appendedEvent)
-}
-
 func appendedEventToPB(in *registry.AppendedEvent) *pb.AppendedEvent {
 	out := new(pb.AppendedEvent)
 	fillAppendedEvent(out, in)
@@ -239,12 +201,6 @@ func (d *decoder) appendedEvent(m *pb.AppendedEvent) registry.AppendedEvent {
 		OccurredAtMs: m.OccurredAtMs,
 		Refusal:      optional(d, m.Refusal, "refusal", (*decoder).error),
 	}
-}
-
-func ArchiveToPB(in registry.Archive) *pb.Archive { return archiveToPB(&in) }
-
-func ArchiveFromPB(m *pb.Archive) (registry.Archive, error) {
-	return decode(m, "archive", (*decoder).archive)
 }
 
 func archiveToPB(in *registry.Archive) *pb.Archive {
@@ -286,12 +242,6 @@ func (d *decoder) archive(m *pb.Archive) registry.Archive {
 	}
 }
 
-func ArchiveCursorToPB(in registry.ArchiveCursor) *pb.ArchiveCursor { return archiveCursorToPB(&in) }
-
-func ArchiveCursorFromPB(m *pb.ArchiveCursor) (registry.ArchiveCursor, error) {
-	return decode(m, "archiveCursor", (*decoder).archiveCursor)
-}
-
 func archiveCursorToPB(in *registry.ArchiveCursor) *pb.ArchiveCursor {
 	out := new(pb.ArchiveCursor)
 	fillArchiveCursor(out, in)
@@ -311,14 +261,6 @@ func (d *decoder) archiveCursor(m *pb.ArchiveCursor) registry.ArchiveCursor {
 		Position: m.Position,
 		History:  m.History,
 	}
-}
-
-func ArchiveProgressToPB(in registry.ArchiveProgress) *pb.ArchiveProgress {
-	return archiveProgressToPB(&in)
-}
-
-func ArchiveProgressFromPB(m *pb.ArchiveProgress) (registry.ArchiveProgress, error) {
-	return decode(m, "archiveProgress", (*decoder).archiveProgress)
 }
 
 func archiveProgressToPB(in *registry.ArchiveProgress) *pb.ArchiveProgress {
@@ -350,12 +292,6 @@ func (d *decoder) archiveProgress(m *pb.ArchiveProgress) registry.ArchiveProgres
 	}
 }
 
-func AuthorToPB(in registry.Author) *pb.Author { return authorToPB(&in) }
-
-func AuthorFromPB(m *pb.Author) (registry.Author, error) {
-	return decode(m, "author", (*decoder).author)
-}
-
 func authorToPB(in *registry.Author) *pb.Author {
 	out := new(pb.Author)
 	fillAuthor(out, in)
@@ -375,12 +311,6 @@ func (d *decoder) author(m *pb.Author) registry.Author {
 		Name:       m.Name,
 		Unverified: m.Unverified,
 	}
-}
-
-func BackoffToPB(in registry.Backoff) *pb.Backoff { return backoffToPB(&in) }
-
-func BackoffFromPB(m *pb.Backoff) (registry.Backoff, error) {
-	return decode(m, "backoff", (*decoder).backoff)
 }
 
 func backoffToPB(in *registry.Backoff) *pb.Backoff {
@@ -406,12 +336,6 @@ func (d *decoder) backoff(m *pb.Backoff) registry.Backoff {
 	}
 }
 
-func BudgetToPB(in registry.Budget) *pb.Budget { return budgetToPB(&in) }
-
-func BudgetFromPB(m *pb.Budget) (registry.Budget, error) {
-	return decode(m, "budget", (*decoder).budget)
-}
-
 func budgetToPB(in *registry.Budget) *pb.Budget {
 	out := new(pb.Budget)
 	fillBudget(out, in)
@@ -435,12 +359,6 @@ func (d *decoder) budget(m *pb.Budget) registry.Budget {
 		Cancel:  m.Cancel,
 		Locked:  m.Locked,
 	}
-}
-
-func BudgetRaiseToPB(in registry.BudgetRaise) *pb.BudgetRaise { return budgetRaiseToPB(&in) }
-
-func BudgetRaiseFromPB(m *pb.BudgetRaise) (registry.BudgetRaise, error) {
-	return decode(m, "budgetRaise", (*decoder).budgetRaise)
 }
 
 func budgetRaiseToPB(in *registry.BudgetRaise) *pb.BudgetRaise {
@@ -507,12 +425,6 @@ func (d *decoder) budgetStatus(m *pb.BudgetStatus) registry.BudgetStatus {
 	}
 }
 
-func BulkCountToPB(in registry.BulkCount) *pb.BulkCount { return bulkCountToPB(&in) }
-
-func BulkCountFromPB(m *pb.BulkCount) (registry.BulkCount, error) {
-	return decode(m, "bulkCount", (*decoder).bulkCount)
-}
-
 func bulkCountToPB(in *registry.BulkCount) *pb.BulkCount {
 	out := new(pb.BulkCount)
 	fillBulkCount(out, in)
@@ -532,12 +444,6 @@ func (d *decoder) bulkCount(m *pb.BulkCount) registry.BulkCount {
 		Name:  m.Name,
 		Count: m.Count,
 	}
-}
-
-func BulkPreviewToPB(in registry.BulkPreview) *pb.BulkPreview { return bulkPreviewToPB(&in) }
-
-func BulkPreviewFromPB(m *pb.BulkPreview) (registry.BulkPreview, error) {
-	return decode(m, "bulkPreview", (*decoder).bulkPreview)
 }
 
 func bulkPreviewToPB(in *registry.BulkPreview) *pb.BulkPreview {
@@ -571,12 +477,6 @@ func (d *decoder) bulkPreview(m *pb.BulkPreview) registry.BulkPreview {
 		FirstDueMs: m.FirstDueMs,
 		LastDueMs:  m.LastDueMs,
 	}
-}
-
-func BulkRecordToPB(in registry.BulkRecord) *pb.BulkRecord { return bulkRecordToPB(&in) }
-
-func BulkRecordFromPB(m *pb.BulkRecord) (registry.BulkRecord, error) {
-	return decode(m, "bulkRecord", (*decoder).bulkRecord)
 }
 
 func bulkRecordToPB(in *registry.BulkRecord) *pb.BulkRecord {
@@ -624,12 +524,6 @@ func (d *decoder) bulkRecord(m *pb.BulkRecord) registry.BulkRecord {
 	}
 }
 
-func BulkRefusalToPB(in registry.BulkRefusal) *pb.BulkRefusal { return bulkRefusalToPB(&in) }
-
-func BulkRefusalFromPB(m *pb.BulkRefusal) (registry.BulkRefusal, error) {
-	return decode(m, "bulkRefusal", (*decoder).bulkRefusal)
-}
-
 func bulkRefusalToPB(in *registry.BulkRefusal) *pb.BulkRefusal {
 	out := new(pb.BulkRefusal)
 	fillBulkRefusal(out, in)
@@ -651,12 +545,6 @@ func (d *decoder) bulkRefusal(m *pb.BulkRefusal) registry.BulkRefusal {
 		Reason:    m.Reason,
 		OtherID:   m.OtherId,
 	}
-}
-
-func BulkSpecToPB(in registry.BulkSpec) *pb.BulkSpec { return bulkSpecToPB(&in) }
-
-func BulkSpecFromPB(m *pb.BulkSpec) (registry.BulkSpec, error) {
-	return decode(m, "bulkSpec", (*decoder).bulkSpec)
 }
 
 func bulkSpecToPB(in *registry.BulkSpec) *pb.BulkSpec {
@@ -690,12 +578,6 @@ func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
 	}
 }
 
-func CancellationToPB(in registry.Cancellation) *pb.Cancellation { return cancellationToPB(&in) }
-
-func CancellationFromPB(m *pb.Cancellation) (registry.Cancellation, error) {
-	return decode(m, "cancellation", (*decoder).cancellation)
-}
-
 func cancellationToPB(in *registry.Cancellation) *pb.Cancellation {
 	out := new(pb.Cancellation)
 	fillCancellation(out, in)
@@ -721,12 +603,6 @@ func (d *decoder) cancellation(m *pb.Cancellation) registry.Cancellation {
 	}
 }
 
-func CausalRefToPB(in registry.CausalRef) *pb.CausalRef { return causalRefToPB(&in) }
-
-func CausalRefFromPB(m *pb.CausalRef) (registry.CausalRef, error) {
-	return decode(m, "causalRef", (*decoder).causalRef)
-}
-
 func ChangeCursorToPB(in registry.ChangeCursor) *pb.ChangeCursor { return changeCursorToPB(&in) }
 
 func (d *decoder) changeCursor(m *pb.ChangeCursor) registry.ChangeCursor {
@@ -737,12 +613,6 @@ func (d *decoder) changeCursor(m *pb.ChangeCursor) registry.ChangeCursor {
 		ClusterID: m.ClusterId,
 		Revision:  m.Revision,
 	}
-}
-
-func ChildWaitToPB(in registry.ChildWait) *pb.ChildWait { return childWaitToPB(&in) }
-
-func ChildWaitFromPB(m *pb.ChildWait) (registry.ChildWait, error) {
-	return decode(m, "childWait", (*decoder).childWait)
 }
 
 func childWaitToPB(in *registry.ChildWait) *pb.ChildWait {
@@ -766,14 +636,6 @@ func (d *decoder) childWait(m *pb.ChildWait) registry.ChildWait {
 		Any:        m.Any,
 		FailFast:   m.FailFast,
 	}
-}
-
-func ClaimNextRequestToPB(in registry.ClaimNextRequest) *pb.ClaimNextRequest {
-	return claimNextRequestToPB(&in)
-}
-
-func ClaimNextRequestFromPB(m *pb.ClaimNextRequest) (registry.ClaimNextRequest, error) {
-	return decode(m, "claimNextRequest", (*decoder).claimNextRequest)
 }
 
 func claimNextRequestToPB(in *registry.ClaimNextRequest) *pb.ClaimNextRequest {
@@ -815,14 +677,6 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 	}
 }
 
-func ClaimedProcessToPB(in registry.ClaimedProcess) *pb.ClaimedProcess {
-	return claimedProcessToPB(&in)
-}
-
-func ClaimedProcessFromPB(m *pb.ClaimedProcess) (registry.ClaimedProcess, error) {
-	return decode(m, "claimedProcess", (*decoder).claimedProcess)
-}
-
 func claimedProcessToPB(in *registry.ClaimedProcess) *pb.ClaimedProcess {
 	out := new(pb.ClaimedProcess)
 	fillClaimedProcess(out, in)
@@ -846,12 +700,6 @@ func (d *decoder) claimedProcess(m *pb.ClaimedProcess) registry.ClaimedProcess {
 		Attempt:  m.Attempt,
 		EmptyLog: m.EmptyLog,
 	}
-}
-
-func ContinuationToPB(in registry.Continuation) *pb.Continuation { return continuationToPB(&in) }
-
-func ContinuationFromPB(m *pb.Continuation) (registry.Continuation, error) {
-	return decode(m, "continuation", (*decoder).continuation)
 }
 
 func continuationToPB(in *registry.Continuation) *pb.Continuation {
@@ -879,12 +727,6 @@ func (d *decoder) continuation(m *pb.Continuation) registry.Continuation {
 		Reason:      m.Reason,
 		Rerun:       optional(d, m.Rerun, "rerun", (*decoder).rerun),
 	}
-}
-
-func ContinuePlanToPB(in registry.ContinuePlan) *pb.ContinuePlan { return continuePlanToPB(&in) }
-
-func ContinuePlanFromPB(m *pb.ContinuePlan) (registry.ContinuePlan, error) {
-	return decode(m, "continuePlan", (*decoder).continuePlan)
 }
 
 func continuePlanToPB(in *registry.ContinuePlan) *pb.ContinuePlan {
@@ -926,14 +768,6 @@ func (d *decoder) continuePlan(m *pb.ContinuePlan) registry.ContinuePlan {
 	}
 }
 
-func ContinuePreviewToPB(in registry.ContinuePreview) *pb.ContinuePreview {
-	return continuePreviewToPB(&in)
-}
-
-func ContinuePreviewFromPB(m *pb.ContinuePreview) (registry.ContinuePreview, error) {
-	return decode(m, "continuePreview", (*decoder).continuePreview)
-}
-
 func continuePreviewToPB(in *registry.ContinuePreview) *pb.ContinuePreview {
 	out := new(pb.ContinuePreview)
 	fillContinuePreview(out, in)
@@ -967,12 +801,6 @@ func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePrevie
 	}
 }
 
-func CredentialToPB(in registry.Credential) *pb.Credential { return credentialToPB(&in) }
-
-func CredentialFromPB(m *pb.Credential) (registry.Credential, error) {
-	return decode(m, "credential", (*decoder).credential)
-}
-
 func credentialToPB(in *registry.Credential) *pb.Credential {
 	out := new(pb.Credential)
 	fillCredential(out, in)
@@ -1000,12 +828,6 @@ func (d *decoder) credential(m *pb.Credential) registry.Credential {
 	}
 }
 
-func CredentialsToPB(in registry.Credentials) *pb.Credentials { return credentialsToPB(&in) }
-
-func CredentialsFromPB(m *pb.Credentials) (registry.Credentials, error) {
-	return decode(m, "credentials", (*decoder).credentials)
-}
-
 func credentialsToPB(in *registry.Credentials) *pb.Credentials {
 	out := new(pb.Credentials)
 	fillCredentials(out, in)
@@ -1025,12 +847,6 @@ func (d *decoder) credentials(m *pb.Credentials) registry.Credentials {
 		Refused: m.Refused,
 		Known:   list(d, m.Known, "known", (*decoder).credential),
 	}
-}
-
-func DebounceKeyToPB(in registry.DebounceKey) *pb.DebounceKey { return debounceKeyToPB(&in) }
-
-func DebounceKeyFromPB(m *pb.DebounceKey) (registry.DebounceKey, error) {
-	return decode(m, "debounceKey", (*decoder).debounceKey)
 }
 
 func debounceKeyToPB(in *registry.DebounceKey) *pb.DebounceKey {
@@ -1054,18 +870,6 @@ func (d *decoder) debounceKey(m *pb.DebounceKey) registry.DebounceKey {
 		PeriodMs:  m.PeriodMs,
 		MaxWaitMs: m.MaxWaitMs,
 	}
-}
-
-func DedupeKeyToPB(in registry.DedupeKey) *pb.DedupeKey { return dedupeKeyToPB(&in) }
-
-func DedupeKeyFromPB(m *pb.DedupeKey) (registry.DedupeKey, error) {
-	return decode(m, "dedupeKey", (*decoder).dedupeKey)
-}
-
-func EventAppendToPB(in registry.EventAppend) *pb.EventAppend { return eventAppendToPB(&in) }
-
-func EventAppendFromPB(m *pb.EventAppend) (registry.EventAppend, error) {
-	return decode(m, "eventAppend", (*decoder).eventAppend)
 }
 
 func eventAppendToPB(in *registry.EventAppend) *pb.EventAppend {
@@ -1095,14 +899,6 @@ func (d *decoder) eventAppend(m *pb.EventAppend) registry.EventAppend {
 	}
 }
 
-func EventSemanticsToPB(in registry.EventSemantics) *pb.EventSemantics {
-	return eventSemanticsToPB(&in)
-}
-
-func EventSemanticsFromPB(m *pb.EventSemantics) (registry.EventSemantics, error) {
-	return decode(m, "eventSemantics", (*decoder).eventSemantics)
-}
-
 func eventSemanticsToPB(in *registry.EventSemantics) *pb.EventSemantics {
 	out := new(pb.EventSemantics)
 	fillEventSemantics(out, in)
@@ -1122,14 +918,6 @@ func (d *decoder) eventSemantics(m *pb.EventSemantics) registry.EventSemantics {
 		Terminal: optional(d, m.Terminal, "terminal", (*decoder).eventTerminal),
 		Wake:     optional(d, m.Wake, "wake", (*decoder).eventWake),
 	}
-}
-
-func EventSemanticsSpecToPB(in registry.EventSemanticsSpec) *pb.EventSemanticsSpec {
-	return eventSemanticsSpecToPB(&in)
-}
-
-func EventSemanticsSpecFromPB(m *pb.EventSemanticsSpec) (registry.EventSemanticsSpec, error) {
-	return decode(m, "eventSemanticsSpec", (*decoder).eventSemanticsSpec)
 }
 
 func eventSemanticsSpecToPB(in *registry.EventSemanticsSpec) *pb.EventSemanticsSpec {
@@ -1153,12 +941,6 @@ func (d *decoder) eventSemanticsSpec(m *pb.EventSemanticsSpec) registry.EventSem
 	}
 }
 
-func EventTerminalToPB(in registry.EventTerminal) *pb.EventTerminal { return eventTerminalToPB(&in) }
-
-func EventTerminalFromPB(m *pb.EventTerminal) (registry.EventTerminal, error) {
-	return decode(m, "eventTerminal", (*decoder).eventTerminal)
-}
-
 func eventTerminalToPB(in *registry.EventTerminal) *pb.EventTerminal {
 	out := new(pb.EventTerminal)
 	fillEventTerminal(out, in)
@@ -1178,12 +960,6 @@ func (d *decoder) eventTerminal(m *pb.EventTerminal) registry.EventTerminal {
 		State:       word[registry.ProcessState](d, m.State, "state"),
 		AwaitOutput: required(d, m.AwaitOutput, "await_output", (*decoder).processAwaitOutput),
 	}
-}
-
-func EventWakeToPB(in registry.EventWake) *pb.EventWake { return eventWakeToPB(&in) }
-
-func EventWakeFromPB(m *pb.EventWake) (registry.EventWake, error) {
-	return decode(m, "eventWake", (*decoder).eventWake)
 }
 
 func eventWakeToPB(in *registry.EventWake) *pb.EventWake {
@@ -1211,10 +987,6 @@ func FailureHandlerToPB(in registry.FailureHandler) *pb.FailureHandler {
 	return failureHandlerToPB(&in)
 }
 
-func FailureHandlerFromPB(m *pb.FailureHandler) (registry.FailureHandler, error) {
-	return decode(m, "failureHandler", (*decoder).failureHandler)
-}
-
 func failureHandlerToPB(in *registry.FailureHandler) *pb.FailureHandler {
 	out := new(pb.FailureHandler)
 	fillFailureHandler(out, in)
@@ -1240,10 +1012,6 @@ func (d *decoder) failureHandler(m *pb.FailureHandler) registry.FailureHandler {
 
 func FailureLinkToPB(in registry.FailureLink) *pb.FailureLink { return failureLinkToPB(&in) }
 
-func FailureLinkFromPB(m *pb.FailureLink) (registry.FailureLink, error) {
-	return decode(m, "failureLink", (*decoder).failureLink)
-}
-
 func failureLinkToPB(in *registry.FailureLink) *pb.FailureLink {
 	out := new(pb.FailureLink)
 	fillFailureLink(out, in)
@@ -1267,8 +1035,6 @@ func (d *decoder) failureLink(m *pb.FailureLink) registry.FailureLink {
 
 func FenceToPB(in registry.Fence) *pb.Fence { return fenceToPB(&in) }
 
-func FenceFromPB(m *pb.Fence) (registry.Fence, error) { return decode(m, "fence", (*decoder).fence) }
-
 func fenceToPB(in *registry.Fence) *pb.Fence {
 	out := new(pb.Fence)
 	fillFence(out, in)
@@ -1288,12 +1054,6 @@ func (d *decoder) fence(m *pb.Fence) registry.Fence {
 		LeaseToken:   m.LeaseToken,
 		FencingToken: m.FencingToken,
 	}
-}
-
-func FenceStatusToPB(in registry.FenceStatus) *pb.FenceStatus { return fenceStatusToPB(&in) }
-
-func FenceStatusFromPB(m *pb.FenceStatus) (registry.FenceStatus, error) {
-	return decode(m, "fenceStatus", (*decoder).fenceStatus)
 }
 
 func fenceStatusToPB(in *registry.FenceStatus) *pb.FenceStatus {
@@ -1325,12 +1085,6 @@ func (d *decoder) fenceStatus(m *pb.FenceStatus) registry.FenceStatus {
 	}
 }
 
-func FindingToPB(in registry.Finding) *pb.Finding { return findingToPB(&in) }
-
-func FindingFromPB(m *pb.Finding) (registry.Finding, error) {
-	return decode(m, "finding", (*decoder).finding)
-}
-
 func findingToPB(in *registry.Finding) *pb.Finding {
 	out := new(pb.Finding)
 	fillFinding(out, in)
@@ -1356,12 +1110,6 @@ func (d *decoder) finding(m *pb.Finding) registry.Finding {
 		Text:     m.Text,
 		Advice:   m.Advice,
 	}
-}
-
-func FinishToPB(in registry.Finish) *pb.Finish { return finishToPB(&in) }
-
-func FinishFromPB(m *pb.Finish) (registry.Finish, error) {
-	return decode(m, "finish", (*decoder).finish)
 }
 
 func finishToPB(in *registry.Finish) *pb.Finish {
@@ -1393,14 +1141,6 @@ func (d *decoder) finish(m *pb.Finish) registry.Finish {
 	}
 }
 
-func HandlerVersionToPB(in registry.HandlerVersion) *pb.HandlerVersion {
-	return handlerVersionToPB(&in)
-}
-
-func HandlerVersionFromPB(m *pb.HandlerVersion) (registry.HandlerVersion, error) {
-	return decode(m, "handlerVersion", (*decoder).handlerVersion)
-}
-
 func handlerVersionToPB(in *registry.HandlerVersion) *pb.HandlerVersion {
 	out := new(pb.HandlerVersion)
 	fillHandlerVersion(out, in)
@@ -1420,14 +1160,6 @@ func (d *decoder) handlerVersion(m *pb.HandlerVersion) registry.HandlerVersion {
 		Kind:    m.Kind,
 		Version: m.Version,
 	}
-}
-
-func HandlerVersionCountToPB(in registry.HandlerVersionCount) *pb.HandlerVersionCount {
-	return handlerVersionCountToPB(&in)
-}
-
-func HandlerVersionCountFromPB(m *pb.HandlerVersionCount) (registry.HandlerVersionCount, error) {
-	return decode(m, "handlerVersionCount", (*decoder).handlerVersionCount)
 }
 
 func handlerVersionCountToPB(in *registry.HandlerVersionCount) *pb.HandlerVersionCount {
@@ -1461,12 +1193,6 @@ func (d *decoder) handlerVersionCount(m *pb.HandlerVersionCount) registry.Handle
 	}
 }
 
-func KindActivityToPB(in registry.KindActivity) *pb.KindActivity { return kindActivityToPB(&in) }
-
-func KindActivityFromPB(m *pb.KindActivity) (registry.KindActivity, error) {
-	return decode(m, "kindActivity", (*decoder).kindActivity)
-}
-
 func kindActivityToPB(in *registry.KindActivity) *pb.KindActivity {
 	out := new(pb.KindActivity)
 	fillKindActivity(out, in)
@@ -1490,12 +1216,6 @@ func (d *decoder) kindActivity(m *pb.KindActivity) registry.KindActivity {
 	}
 }
 
-func KindListToPB(in registry.KindList) *pb.KindList { return kindListToPB(&in) }
-
-func KindListFromPB(m *pb.KindList) (registry.KindList, error) {
-	return decode(m, "kindList", (*decoder).kindList)
-}
-
 func kindListToPB(in *registry.KindList) *pb.KindList {
 	out := new(pb.KindList)
 	fillKindList(out, in)
@@ -1514,10 +1234,6 @@ func (d *decoder) kindList(m *pb.KindList) registry.KindList {
 		Kinds: m.Kinds,
 	}
 }
-
-func LabelToPB(in registry.Label) *pb.Label { return labelToPB(&in) }
-
-func LabelFromPB(m *pb.Label) (registry.Label, error) { return decode(m, "label", (*decoder).label) }
 
 func labelToPB(in *registry.Label) *pb.Label {
 	out := new(pb.Label)
@@ -1542,10 +1258,6 @@ func (d *decoder) label(m *pb.Label) registry.Label {
 
 func LargeValueToPB(in registry.LargeValue) *pb.LargeValue { return largeValueToPB(&in) }
 
-func LargeValueFromPB(m *pb.LargeValue) (registry.LargeValue, error) {
-	return decode(m, "largeValue", (*decoder).largeValue)
-}
-
 func largeValueToPB(in *registry.LargeValue) *pb.LargeValue {
 	out := new(pb.LargeValue)
 	fillLargeValue(out, in)
@@ -1567,12 +1279,6 @@ func (d *decoder) largeValue(m *pb.LargeValue) registry.LargeValue {
 		SHA256:  m.Sha256,
 		Receipt: m.Receipt,
 	}
-}
-
-func LateCallToPB(in registry.LateCall) *pb.LateCall { return lateCallToPB(&in) }
-
-func LateCallFromPB(m *pb.LateCall) (registry.LateCall, error) {
-	return decode(m, "lateCall", (*decoder).lateCall)
 }
 
 func lateCallToPB(in *registry.LateCall) *pb.LateCall {
@@ -1598,10 +1304,6 @@ func (d *decoder) lateCall(m *pb.LateCall) registry.LateCall {
 
 func LeaseOwnerIdentityToPB(in registry.LeaseOwnerIdentity) *pb.LeaseOwnerIdentity {
 	return leaseOwnerIdentityToPB(&in)
-}
-
-func LeaseOwnerIdentityFromPB(m *pb.LeaseOwnerIdentity) (registry.LeaseOwnerIdentity, error) {
-	return decode(m, "leaseOwnerIdentity", (*decoder).leaseOwnerIdentity)
 }
 
 func leaseOwnerIdentityToPB(in *registry.LeaseOwnerIdentity) *pb.LeaseOwnerIdentity {
@@ -1662,10 +1364,6 @@ func (d *decoder) leaseOwnerLiveness(m *pb.LeaseOwnerLiveness) registry.LeaseOwn
 	}
 }
 
-func LimitToPB(in registry.Limit) *pb.Limit { return limitToPB(&in) }
-
-func LimitFromPB(m *pb.Limit) (registry.Limit, error) { return decode(m, "limit", (*decoder).limit) }
-
 func limitToPB(in *registry.Limit) *pb.Limit {
 	out := new(pb.Limit)
 	fillLimit(out, in)
@@ -1703,12 +1401,6 @@ func (d *decoder) limit(m *pb.Limit) registry.Limit {
 	}
 }
 
-func LimitKeysToPB(in registry.LimitKeys) *pb.LimitKeys { return limitKeysToPB(&in) }
-
-func LimitKeysFromPB(m *pb.LimitKeys) (registry.LimitKeys, error) {
-	return decode(m, "limitKeys", (*decoder).limitKeys)
-}
-
 func limitKeysToPB(in *registry.LimitKeys) *pb.LimitKeys {
 	out := new(pb.LimitKeys)
 	fillLimitKeys(out, in)
@@ -1726,12 +1418,6 @@ func (d *decoder) limitKeys(m *pb.LimitKeys) registry.LimitKeys {
 	return registry.LimitKeys{
 		Keys: m.Keys,
 	}
-}
-
-func LimitRecordToPB(in registry.LimitRecord) *pb.LimitRecord { return limitRecordToPB(&in) }
-
-func LimitRecordFromPB(m *pb.LimitRecord) (registry.LimitRecord, error) {
-	return decode(m, "limitRecord", (*decoder).limitRecord)
 }
 
 func limitRecordToPB(in *registry.LimitRecord) *pb.LimitRecord {
@@ -1781,8 +1467,6 @@ func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
 	}
 }
 
-func LimitStepsToPB(in registry.LimitSteps) *pb.LimitSteps { return limitStepsToPB(&in) }
-
 func LimitStepsFromPB(m *pb.LimitSteps) (registry.LimitSteps, error) {
 	return decode(m, "limitSteps", (*decoder).limitSteps)
 }
@@ -1810,12 +1494,6 @@ func (d *decoder) limitSteps(m *pb.LimitSteps) registry.LimitSteps {
 	}
 }
 
-func LimitTargetToPB(in registry.LimitTarget) *pb.LimitTarget { return limitTargetToPB(&in) }
-
-func LimitTargetFromPB(m *pb.LimitTarget) (registry.LimitTarget, error) {
-	return decode(m, "limitTarget", (*decoder).limitTarget)
-}
-
 func limitTargetToPB(in *registry.LimitTarget) *pb.LimitTarget {
 	out := new(pb.LimitTarget)
 	fillLimitTarget(out, in)
@@ -1835,12 +1513,6 @@ func (d *decoder) limitTarget(m *pb.LimitTarget) registry.LimitTarget {
 		Key:  m.Key,
 		Each: m.Each,
 	}
-}
-
-func LockChangesToPB(in registry.LockChanges) *pb.LockChanges { return lockChangesToPB(&in) }
-
-func LockChangesFromPB(m *pb.LockChanges) (registry.LockChanges, error) {
-	return decode(m, "lockChanges", (*decoder).lockChanges)
 }
 
 func lockChangesToPB(in *registry.LockChanges) *pb.LockChanges {
@@ -1866,12 +1538,6 @@ func (d *decoder) lockChanges(m *pb.LockChanges) registry.LockChanges {
 	}
 }
 
-func LockFilterToPB(in registry.LockFilter) *pb.LockFilter { return lockFilterToPB(&in) }
-
-func LockFilterFromPB(m *pb.LockFilter) (registry.LockFilter, error) {
-	return decode(m, "lockFilter", (*decoder).lockFilter)
-}
-
 func lockFilterToPB(in *registry.LockFilter) *pb.LockFilter {
 	out := new(pb.LockFilter)
 	fillLockFilter(out, in)
@@ -1893,12 +1559,6 @@ func (d *decoder) lockFilter(m *pb.LockFilter) registry.LockFilter {
 		Prefix: m.Prefix,
 		Held:   m.Held,
 	}
-}
-
-func LockOutcomeToPB(in registry.LockOutcome) *pb.LockOutcome { return lockOutcomeToPB(&in) }
-
-func LockOutcomeFromPB(m *pb.LockOutcome) (registry.LockOutcome, error) {
-	return decode(m, "lockOutcome", (*decoder).lockOutcome)
 }
 
 func lockOutcomeToPB(in *registry.LockOutcome) *pb.LockOutcome {
@@ -1924,12 +1584,6 @@ func (d *decoder) lockOutcome(m *pb.LockOutcome) registry.LockOutcome {
 		Place:        m.Place,
 		RetryAfterMs: m.RetryAfterMs,
 	}
-}
-
-func LockStatusToPB(in registry.LockStatus) *pb.LockStatus { return lockStatusToPB(&in) }
-
-func LockStatusFromPB(m *pb.LockStatus) (registry.LockStatus, error) {
-	return decode(m, "lockStatus", (*decoder).lockStatus)
 }
 
 func lockStatusToPB(in *registry.LockStatus) *pb.LockStatus {
@@ -1967,12 +1621,6 @@ func (d *decoder) lockStatus(m *pb.LockStatus) registry.LockStatus {
 	}
 }
 
-func LockWaiterToPB(in registry.LockWaiter) *pb.LockWaiter { return lockWaiterToPB(&in) }
-
-func LockWaiterFromPB(m *pb.LockWaiter) (registry.LockWaiter, error) {
-	return decode(m, "lockWaiter", (*decoder).lockWaiter)
-}
-
 func lockWaiterToPB(in *registry.LockWaiter) *pb.LockWaiter {
 	out := new(pb.LockWaiter)
 	fillLockWaiter(out, in)
@@ -1992,12 +1640,6 @@ func (d *decoder) lockWaiter(m *pb.LockWaiter) registry.LockWaiter {
 		OwnerID: m.OwnerId,
 		SinceMs: m.SinceMs,
 	}
-}
-
-func LostEntriesToPB(in registry.LostEntries) *pb.LostEntries { return lostEntriesToPB(&in) }
-
-func LostEntriesFromPB(m *pb.LostEntries) (registry.LostEntries, error) {
-	return decode(m, "lostEntries", (*decoder).lostEntries)
 }
 
 func lostEntriesToPB(in *registry.LostEntries) *pb.LostEntries {
@@ -2037,12 +1679,6 @@ func (d *decoder) lostEntries(m *pb.LostEntries) registry.LostEntries {
 	}
 }
 
-func MemberStateToPB(in registry.MemberState) *pb.MemberState { return memberStateToPB(&in) }
-
-func MemberStateFromPB(m *pb.MemberState) (registry.MemberState, error) {
-	return decode(m, "memberState", (*decoder).memberState)
-}
-
 func memberStateToPB(in *registry.MemberState) *pb.MemberState {
 	out := new(pb.MemberState)
 	fillMemberState(out, in)
@@ -2066,12 +1702,6 @@ func (d *decoder) memberState(m *pb.MemberState) registry.MemberState {
 		Error:   m.Error,
 		Standby: m.Standby,
 	}
-}
-
-func MemberStatusToPB(in registry.MemberStatus) *pb.MemberStatus { return memberStatusToPB(&in) }
-
-func MemberStatusFromPB(m *pb.MemberStatus) (registry.MemberStatus, error) {
-	return decode(m, "memberStatus", (*decoder).memberStatus)
 }
 
 func memberStatusToPB(in *registry.MemberStatus) *pb.MemberStatus {
@@ -2103,12 +1733,6 @@ func (d *decoder) memberStatus(m *pb.MemberStatus) registry.MemberStatus {
 	}
 }
 
-func MissingWritesToPB(in registry.MissingWrites) *pb.MissingWrites { return missingWritesToPB(&in) }
-
-func MissingWritesFromPB(m *pb.MissingWrites) (registry.MissingWrites, error) {
-	return decode(m, "missingWrites", (*decoder).missingWrites)
-}
-
 func missingWritesToPB(in *registry.MissingWrites) *pb.MissingWrites {
 	out := new(pb.MissingWrites)
 	fillMissingWrites(out, in)
@@ -2134,12 +1758,6 @@ func (d *decoder) missingWrites(m *pb.MissingWrites) registry.MissingWrites {
 		OwnerID:      m.OwnerId,
 		SinceMs:      m.SinceMs,
 	}
-}
-
-func MomentToPB(in registry.Moment) *pb.Moment { return momentToPB(&in) }
-
-func MomentFromPB(m *pb.Moment) (registry.Moment, error) {
-	return decode(m, "moment", (*decoder).moment)
 }
 
 func momentToPB(in *registry.Moment) *pb.Moment {
@@ -2268,12 +1886,6 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 	}
 }
 
-func OpenQuestionToPB(in registry.OpenQuestion) *pb.OpenQuestion { return openQuestionToPB(&in) }
-
-func OpenQuestionFromPB(m *pb.OpenQuestion) (registry.OpenQuestion, error) {
-	return decode(m, "openQuestion", (*decoder).openQuestion)
-}
-
 func openQuestionToPB(in *registry.OpenQuestion) *pb.OpenQuestion {
 	out := new(pb.OpenQuestion)
 	fillOpenQuestion(out, in)
@@ -2317,12 +1929,6 @@ func (d *decoder) openQuestion(m *pb.OpenQuestion) registry.OpenQuestion {
 	}
 }
 
-func OpenWaitToPB(in registry.OpenWait) *pb.OpenWait { return openWaitToPB(&in) }
-
-func OpenWaitFromPB(m *pb.OpenWait) (registry.OpenWait, error) {
-	return decode(m, "openWait", (*decoder).openWait)
-}
-
 func openWaitToPB(in *registry.OpenWait) *pb.OpenWait {
 	out := new(pb.OpenWait)
 	fillOpenWait(out, in)
@@ -2346,14 +1952,6 @@ func (d *decoder) openWait(m *pb.OpenWait) registry.OpenWait {
 		Count:   m.Count,
 		UntilMs: m.UntilMs,
 	}
-}
-
-func OperationAnswerToPB(in registry.OperationAnswer) *pb.BatchAnswer {
-	return operationAnswerToPB(&in)
-}
-
-func OperationAnswerFromPB(m *pb.BatchAnswer) (registry.OperationAnswer, error) {
-	return decode(m, "operationAnswer", (*decoder).operationAnswer)
 }
 
 func operationAnswerToPB(in *registry.OperationAnswer) *pb.BatchAnswer {
@@ -2385,12 +1983,6 @@ func (d *decoder) operationAnswer(m *pb.BatchAnswer) registry.OperationAnswer {
 	}
 }
 
-func OriginatorToPB(in registry.Originator) *pb.Originator { return originatorToPB(&in) }
-
-func OriginatorFromPB(m *pb.Originator) (registry.Originator, error) {
-	return decode(m, "originator", (*decoder).originator)
-}
-
 func originatorToPB(in *registry.Originator) *pb.Originator {
 	out := new(pb.Originator)
 	fillOriginator(out, in)
@@ -2408,12 +2000,6 @@ func (d *decoder) originator(m *pb.Originator) registry.Originator {
 	return registry.Originator{
 		Scope: optional(d, m.Scope, "scope", (*decoder).sessionScope),
 	}
-}
-
-func OutboxToPB(in registry.Outbox) *pb.Outbox { return outboxToPB(&in) }
-
-func OutboxFromPB(m *pb.Outbox) (registry.Outbox, error) {
-	return decode(m, "outbox", (*decoder).outbox)
 }
 
 func outboxToPB(in *registry.Outbox) *pb.Outbox {
@@ -2447,12 +2033,6 @@ func (d *decoder) outbox(m *pb.Outbox) registry.Outbox {
 	}
 }
 
-func OutboxBacklogToPB(in registry.OutboxBacklog) *pb.OutboxBacklog { return outboxBacklogToPB(&in) }
-
-func OutboxBacklogFromPB(m *pb.OutboxBacklog) (registry.OutboxBacklog, error) {
-	return decode(m, "outboxBacklog", (*decoder).outboxBacklog)
-}
-
 func outboxBacklogToPB(in *registry.OutboxBacklog) *pb.OutboxBacklog {
 	out := new(pb.OutboxBacklog)
 	fillOutboxBacklog(out, in)
@@ -2478,12 +2058,6 @@ func (d *decoder) outboxBacklog(m *pb.OutboxBacklog) registry.OutboxBacklog {
 		Rejected: m.Rejected,
 		Problem:  m.Problem,
 	}
-}
-
-func OutboxClaimToPB(in registry.OutboxClaim) *pb.OutboxClaim { return outboxClaimToPB(&in) }
-
-func OutboxClaimFromPB(m *pb.OutboxClaim) (registry.OutboxClaim, error) {
-	return decode(m, "outboxClaim", (*decoder).outboxClaim)
 }
 
 func outboxClaimToPB(in *registry.OutboxClaim) *pb.OutboxClaim {
@@ -2517,14 +2091,6 @@ func (d *decoder) outboxClaim(m *pb.OutboxClaim) registry.OutboxClaim {
 	}
 }
 
-func OutboxDeliveryToPB(in registry.OutboxDelivery) *pb.OutboxDelivery {
-	return outboxDeliveryToPB(&in)
-}
-
-func OutboxDeliveryFromPB(m *pb.OutboxDelivery) (registry.OutboxDelivery, error) {
-	return decode(m, "outboxDelivery", (*decoder).outboxDelivery)
-}
-
 func outboxDeliveryToPB(in *registry.OutboxDelivery) *pb.OutboxDelivery {
 	out := new(pb.OutboxDelivery)
 	fillOutboxDelivery(out, in)
@@ -2554,12 +2120,6 @@ func (d *decoder) outboxDelivery(m *pb.OutboxDelivery) registry.OutboxDelivery {
 	}
 }
 
-func OutboxLeaseToPB(in registry.OutboxLease) *pb.OutboxLease { return outboxLeaseToPB(&in) }
-
-func OutboxLeaseFromPB(m *pb.OutboxLease) (registry.OutboxLease, error) {
-	return decode(m, "outboxLease", (*decoder).outboxLease)
-}
-
 func outboxLeaseToPB(in *registry.OutboxLease) *pb.OutboxLease {
 	out := new(pb.OutboxLease)
 	fillOutboxLease(out, in)
@@ -2585,12 +2145,6 @@ func (d *decoder) outboxLease(m *pb.OutboxLease) registry.OutboxLease {
 	}
 }
 
-func OutboxReceiptToPB(in registry.OutboxReceipt) *pb.OutboxReceipt { return outboxReceiptToPB(&in) }
-
-func OutboxReceiptFromPB(m *pb.OutboxReceipt) (registry.OutboxReceipt, error) {
-	return decode(m, "outboxReceipt", (*decoder).outboxReceipt)
-}
-
 func outboxReceiptToPB(in *registry.OutboxReceipt) *pb.OutboxReceipt {
 	out := new(pb.OutboxReceipt)
 	fillOutboxReceipt(out, in)
@@ -2612,12 +2166,6 @@ func (d *decoder) outboxReceipt(m *pb.OutboxReceipt) registry.OutboxReceipt {
 		Error:   optional(d, m.Error, "error", (*decoder).error),
 		Delayed: m.Delayed,
 	}
-}
-
-func OutboxRowToPB(in registry.OutboxRow) *pb.OutboxRow { return outboxRowToPB(&in) }
-
-func OutboxRowFromPB(m *pb.OutboxRow) (registry.OutboxRow, error) {
-	return decode(m, "outboxRow", (*decoder).outboxRow)
 }
 
 func outboxRowToPB(in *registry.OutboxRow) *pb.OutboxRow {
@@ -2651,12 +2199,6 @@ func (d *decoder) outboxRow(m *pb.OutboxRow) registry.OutboxRow {
 	}
 }
 
-func PageRequestToPB(in registry.PageRequest) *pb.PageRequest { return pageRequestToPB(&in) }
-
-func PageRequestFromPB(m *pb.PageRequest) (registry.PageRequest, error) {
-	return decode(m, "pageRequest", (*decoder).pageRequest)
-}
-
 func pageRequestToPB(in *registry.PageRequest) *pb.PageRequest {
 	out := new(pb.PageRequest)
 	fillPageRequest(out, in)
@@ -2676,12 +2218,6 @@ func (d *decoder) pageRequest(m *pb.PageRequest) registry.PageRequest {
 		Size:  clampInt(m.Size),
 		Token: m.Token,
 	}
-}
-
-func ParentLinkToPB(in registry.ParentLink) *pb.ParentLink { return parentLinkToPB(&in) }
-
-func ParentLinkFromPB(m *pb.ParentLink) (registry.ParentLink, error) {
-	return decode(m, "parentLink", (*decoder).parentLink)
 }
 
 func parentLinkToPB(in *registry.ParentLink) *pb.ParentLink {
@@ -2715,12 +2251,6 @@ func (d *decoder) parentLink(m *pb.ParentLink) registry.ParentLink {
 		KeyEpoch:     m.KeyEpoch,
 		Compensating: m.Compensating,
 	}
-}
-
-func ParkingToPB(in registry.Parking) *pb.Parking { return parkingToPB(&in) }
-
-func ParkingFromPB(m *pb.Parking) (registry.Parking, error) {
-	return decode(m, "parking", (*decoder).parking)
 }
 
 func parkingToPB(in *registry.Parking) *pb.Parking {
@@ -2760,12 +2290,6 @@ func (d *decoder) parking(m *pb.Parking) registry.Parking {
 	}
 }
 
-func PastLeaseToPB(in registry.PastLease) *pb.PastLease { return pastLeaseToPB(&in) }
-
-func PastLeaseFromPB(m *pb.PastLease) (registry.PastLease, error) {
-	return decode(m, "pastLease", (*decoder).pastLease)
-}
-
 func pastLeaseToPB(in *registry.PastLease) *pb.PastLease {
 	out := new(pb.PastLease)
 	fillPastLease(out, in)
@@ -2793,12 +2317,6 @@ func (d *decoder) pastLease(m *pb.PastLease) registry.PastLease {
 		Code:         m.Code,
 		Message:      m.Message,
 	}
-}
-
-func PastLifeToPB(in registry.PastLife) *pb.PastLife { return pastLifeToPB(&in) }
-
-func PastLifeFromPB(m *pb.PastLife) (registry.PastLife, error) {
-	return decode(m, "pastLife", (*decoder).pastLife)
 }
 
 func pastLifeToPB(in *registry.PastLife) *pb.PastLife {
@@ -2846,10 +2364,6 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 	}
 }
 
-func PauseToPB(in registry.Pause) *pb.Pause { return pauseToPB(&in) }
-
-func PauseFromPB(m *pb.Pause) (registry.Pause, error) { return decode(m, "pause", (*decoder).pause) }
-
 func pauseToPB(in *registry.Pause) *pb.Pause {
 	out := new(pb.Pause)
 	fillPause(out, in)
@@ -2873,12 +2387,6 @@ func (d *decoder) pause(m *pb.Pause) registry.Pause {
 		Reason:  m.Reason,
 		UntilMs: m.UntilMs,
 	}
-}
-
-func PermitRequestToPB(in registry.PermitRequest) *pb.PermitRequest { return permitRequestToPB(&in) }
-
-func PermitRequestFromPB(m *pb.PermitRequest) (registry.PermitRequest, error) {
-	return decode(m, "permitRequest", (*decoder).permitRequest)
 }
 
 func permitRequestToPB(in *registry.PermitRequest) *pb.PermitRequest {
@@ -2908,12 +2416,6 @@ func (d *decoder) permitRequest(m *pb.PermitRequest) registry.PermitRequest {
 		Once:      m.Once,
 		Cleanup:   m.Cleanup,
 	}
-}
-
-func PermitStatusToPB(in registry.PermitStatus) *pb.PermitStatus { return permitStatusToPB(&in) }
-
-func PermitStatusFromPB(m *pb.PermitStatus) (registry.PermitStatus, error) {
-	return decode(m, "permitStatus", (*decoder).permitStatus)
 }
 
 func permitStatusToPB(in *registry.PermitStatus) *pb.PermitStatus {
@@ -2947,12 +2449,6 @@ func ProcessAwaitOutputToPB(in registry.ProcessAwaitOutput) *pb.ProcessAwaitOutp
 	return processAwaitOutputToPB(&in)
 }
 
-func ProcessAwaitOutputFromPB(m *pb.ProcessAwaitOutput) (registry.ProcessAwaitOutput, error) {
-	return decode(m, "processAwaitOutput", (*decoder).processAwaitOutput)
-}
-
-func ProcessChangeToPB(in registry.ProcessChange) *pb.ProcessChange { return processChangeToPB(&in) }
-
 func ProcessChangeFromPB(m *pb.ProcessChange) (registry.ProcessChange, error) {
 	return decode(m, "processChange", (*decoder).processChange)
 }
@@ -2984,12 +2480,6 @@ func (d *decoder) processChange(m *pb.ProcessChange) registry.ProcessChange {
 	}
 }
 
-func ProcessEndToPB(in registry.ProcessEnd) *pb.ProcessEnd { return processEndToPB(&in) }
-
-func ProcessEndFromPB(m *pb.ProcessEnd) (registry.ProcessEnd, error) {
-	return decode(m, "processEnd", (*decoder).processEnd)
-}
-
 func processEndToPB(in *registry.ProcessEnd) *pb.ProcessEnd {
 	out := new(pb.ProcessEnd)
 	fillProcessEnd(out, in)
@@ -3014,8 +2504,6 @@ func (d *decoder) processEnd(m *pb.ProcessEnd) registry.ProcessEnd {
 		LargeResult: optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
 	}
 }
-
-func ProcessEventToPB(in registry.ProcessEvent) *pb.ProcessEvent { return processEventToPB(&in) }
 
 func ProcessEventFromPB(m *pb.ProcessEvent) (registry.ProcessEvent, error) {
 	return decode(m, "processEvent", (*decoder).processEvent)
@@ -3060,10 +2548,6 @@ func (d *decoder) processEvent(m *pb.ProcessEvent) registry.ProcessEvent {
 
 func ProcessEventAppendRequestToPB(in registry.ProcessEventAppendRequest) *pb.ProcessEventAppendRequest {
 	return processEventAppendRequestToPB(&in)
-}
-
-func ProcessEventAppendRequestFromPB(m *pb.ProcessEventAppendRequest) (registry.ProcessEventAppendRequest, error) {
-	return decode(m, "processEventAppendRequest", (*decoder).processEventAppendRequest)
 }
 
 func processEventAppendRequestToPB(in *registry.ProcessEventAppendRequest) *pb.ProcessEventAppendRequest {
@@ -3126,10 +2610,6 @@ func ProcessEventTypeToPB(in registry.ProcessEventType) *pb.ProcessEventType {
 	return processEventTypeToPB(&in)
 }
 
-func ProcessEventTypeFromPB(m *pb.ProcessEventType) (registry.ProcessEventType, error) {
-	return decode(m, "processEventType", (*decoder).processEventType)
-}
-
 func processEventTypeToPB(in *registry.ProcessEventType) *pb.ProcessEventType {
 	out := new(pb.ProcessEventType)
 	fillProcessEventType(out, in)
@@ -3159,10 +2639,6 @@ func ProcessExternalRefToPB(in registry.ProcessExternalRef) *pb.ProcessExternalR
 	return processExternalRefToPB(&in)
 }
 
-func ProcessExternalRefFromPB(m *pb.ProcessExternalRef) (registry.ProcessExternalRef, error) {
-	return decode(m, "processExternalRef", (*decoder).processExternalRef)
-}
-
 func processExternalRefToPB(in *registry.ProcessExternalRef) *pb.ProcessExternalRef {
 	out := new(pb.ProcessExternalRef)
 	fillProcessExternalRef(out, in)
@@ -3190,10 +2666,6 @@ func ProcessHandleDescriptorToPB(in registry.ProcessHandleDescriptor) *pb.Proces
 	return processHandleDescriptorToPB(&in)
 }
 
-func ProcessHandleDescriptorFromPB(m *pb.ProcessHandleDescriptor) (registry.ProcessHandleDescriptor, error) {
-	return decode(m, "processHandleDescriptor", (*decoder).processHandleDescriptor)
-}
-
 func processHandleDescriptorToPB(in *registry.ProcessHandleDescriptor) *pb.ProcessHandleDescriptor {
 	out := new(pb.ProcessHandleDescriptor)
 	fillProcessHandleDescriptor(out, in)
@@ -3213,10 +2685,6 @@ func (d *decoder) processHandleDescriptor(m *pb.ProcessHandleDescriptor) registr
 		Kind:  m.Kind,
 		Label: m.Label,
 	}
-}
-
-func ProcessHandleGrantToPB(in registry.ProcessHandleGrant) *pb.ProcessHandleGrant {
-	return processHandleGrantToPB(&in)
 }
 
 func ProcessHandleGrantFromPB(m *pb.ProcessHandleGrant) (registry.ProcessHandleGrant, error) {
@@ -3248,10 +2716,6 @@ func (d *decoder) processHandleGrant(m *pb.ProcessHandleGrant) registry.ProcessH
 	}
 }
 
-func ProcessHandleGrantEntryToPB(in registry.ProcessHandleGrantEntry) *pb.ProcessHandleGrantEntry {
-	return processHandleGrantEntryToPB(&in)
-}
-
 func ProcessHandleGrantEntryFromPB(m *pb.ProcessHandleGrantEntry) (registry.ProcessHandleGrantEntry, error) {
 	return decode(m, "processHandleGrantEntry", (*decoder).processHandleGrantEntry)
 }
@@ -3277,14 +2741,6 @@ func (d *decoder) processHandleGrantEntry(m *pb.ProcessHandleGrantEntry) registr
 	}
 }
 
-func ProcessIdentityToPB(in registry.ProcessIdentity) *pb.ProcessIdentity {
-	return processIdentityToPB(&in)
-}
-
-func ProcessIdentityFromPB(m *pb.ProcessIdentity) (registry.ProcessIdentity, error) {
-	return decode(m, "processIdentity", (*decoder).processIdentity)
-}
-
 func processIdentityToPB(in *registry.ProcessIdentity) *pb.ProcessIdentity {
 	out := new(pb.ProcessIdentity)
 	fillProcessIdentity(out, in)
@@ -3306,12 +2762,6 @@ func (d *decoder) processIdentity(m *pb.ProcessIdentity) registry.ProcessIdentit
 		Label:      m.Label,
 		Definition: m.Definition,
 	}
-}
-
-func ProcessInputToPB(in registry.ProcessInput) *pb.ProcessInput { return processInputToPB(&in) }
-
-func ProcessInputFromPB(m *pb.ProcessInput) (registry.ProcessInput, error) {
-	return decode(m, "processInput", (*decoder).processInput)
 }
 
 func ProcessLeaseToPB(in registry.ProcessLease) *pb.ProcessLease { return processLeaseToPB(&in) }
@@ -3361,10 +2811,6 @@ func ProcessLeaseCompletionToPB(in registry.ProcessLeaseCompletion) *pb.ProcessL
 	return processLeaseCompletionToPB(&in)
 }
 
-func ProcessLeaseCompletionFromPB(m *pb.ProcessLeaseCompletion) (registry.ProcessLeaseCompletion, error) {
-	return decode(m, "processLeaseCompletion", (*decoder).processLeaseCompletion)
-}
-
 func processLeaseCompletionToPB(in *registry.ProcessLeaseCompletion) *pb.ProcessLeaseCompletion {
 	out := new(pb.ProcessLeaseCompletion)
 	fillProcessLeaseCompletion(out, in)
@@ -3384,14 +2830,6 @@ func (d *decoder) processLeaseCompletion(m *pb.ProcessLeaseCompletion) registry.
 		ProcessID:  m.ProcessId,
 		LeaseToken: m.LeaseToken,
 	}
-}
-
-func ProcessListFilterToPB(in registry.ProcessListFilter) *pb.ProcessListFilter {
-	return processListFilterToPB(&in)
-}
-
-func ProcessListFilterFromPB(m *pb.ProcessListFilter) (registry.ProcessListFilter, error) {
-	return decode(m, "processListFilter", (*decoder).processListFilter)
 }
 
 func processListFilterToPB(in *registry.ProcessListFilter) *pb.ProcessListFilter {
@@ -3447,10 +2885,6 @@ func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessLis
 
 func ProcessPolicyToPB(in registry.ProcessPolicy) *pb.ProcessPolicy { return processPolicyToPB(&in) }
 
-func ProcessPolicyFromPB(m *pb.ProcessPolicy) (registry.ProcessPolicy, error) {
-	return decode(m, "processPolicy", (*decoder).processPolicy)
-}
-
 func processPolicyToPB(in *registry.ProcessPolicy) *pb.ProcessPolicy {
 	out := new(pb.ProcessPolicy)
 	fillProcessPolicy(out, in)
@@ -3484,14 +2918,6 @@ func (d *decoder) processPolicy(m *pb.ProcessPolicy) registry.ProcessPolicy {
 	}
 }
 
-func ProcessPruneReportToPB(in registry.ProcessPruneReport) *pb.ProcessPruneReport {
-	return processPruneReportToPB(&in)
-}
-
-func ProcessPruneReportFromPB(m *pb.ProcessPruneReport) (registry.ProcessPruneReport, error) {
-	return decode(m, "processPruneReport", (*decoder).processPruneReport)
-}
-
 func processPruneReportToPB(in *registry.ProcessPruneReport) *pb.ProcessPruneReport {
 	out := new(pb.ProcessPruneReport)
 	fillProcessPruneReport(out, in)
@@ -3511,12 +2937,6 @@ func (d *decoder) processPruneReport(m *pb.ProcessPruneReport) registry.ProcessP
 		PrunedProcesses: m.PrunedProcesses,
 		PrunedEvents:    m.PrunedEvents,
 	}
-}
-
-func ProcessQueryToPB(in registry.ProcessQuery) *pb.ProcessQuery { return processQueryToPB(&in) }
-
-func ProcessQueryFromPB(m *pb.ProcessQuery) (registry.ProcessQuery, error) {
-	return decode(m, "processQuery", (*decoder).processQuery)
 }
 
 func processQueryToPB(in *registry.ProcessQuery) *pb.ProcessQuery {
@@ -3680,12 +3100,6 @@ func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.Proces
 	}
 }
 
-func ProcessRunsToPB(in registry.ProcessRuns) *pb.ProcessRuns { return processRunsToPB(&in) }
-
-func ProcessRunsFromPB(m *pb.ProcessRuns) (registry.ProcessRuns, error) {
-	return decode(m, "processRuns", (*decoder).processRuns)
-}
-
 func processRunsToPB(in *registry.ProcessRuns) *pb.ProcessRuns {
 	out := new(pb.ProcessRuns)
 	fillProcessRuns(out, in)
@@ -3739,10 +3153,6 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 	}
 }
 
-func ProcessSessionDeleteReportToPB(in registry.ProcessSessionDeleteReport) *pb.ProcessSessionDeleteReport {
-	return processSessionDeleteReportToPB(&in)
-}
-
 func ProcessSessionDeleteReportFromPB(m *pb.ProcessSessionDeleteReport) (registry.ProcessSessionDeleteReport, error) {
 	return decode(m, "processSessionDeleteReport", (*decoder).processSessionDeleteReport)
 }
@@ -3778,10 +3188,6 @@ func ProcessStartedToPB(in registry.ProcessStarted) *pb.ProcessStarted {
 	return processStartedToPB(&in)
 }
 
-func ProcessStartedFromPB(m *pb.ProcessStarted) (registry.ProcessStarted, error) {
-	return decode(m, "processStarted", (*decoder).processStarted)
-}
-
 func processStartedToPB(in *registry.ProcessStarted) *pb.ProcessStarted {
 	out := new(pb.ProcessStarted)
 	fillProcessStarted(out, in)
@@ -3801,12 +3207,6 @@ func (d *decoder) processStarted(m *pb.ProcessStarted) registry.ProcessStarted {
 		Owner:       required(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity),
 		StartedAtMs: m.StartedAtMs,
 	}
-}
-
-func ProcessStatusToPB(in registry.ProcessStatus) *pb.ProcessStatus { return processStatusToPB(&in) }
-
-func ProcessStatusFromPB(m *pb.ProcessStatus) (registry.ProcessStatus, error) {
-	return decode(m, "processStatus", (*decoder).processStatus)
 }
 
 func processStatusToPB(in *registry.ProcessStatus) *pb.ProcessStatus {
@@ -3831,10 +3231,6 @@ func (d *decoder) processStatus(m *pb.ProcessStatus) registry.ProcessStatus {
 }
 
 func ProcessViewToPB(in registry.ProcessView) *pb.ProcessView { return processViewToPB(&in) }
-
-func ProcessViewFromPB(m *pb.ProcessView) (registry.ProcessView, error) {
-	return decode(m, "processView", (*decoder).processView)
-}
 
 func processViewToPB(in *registry.ProcessView) *pb.ProcessView {
 	out := new(pb.ProcessView)
@@ -3871,14 +3267,6 @@ func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
 		Blocking: m.Blocking,
 		Lock:     m.Lock,
 	}
-}
-
-func ProcessWakeDeliveryToPB(in registry.ProcessWakeDelivery) *pb.ProcessWakeDelivery {
-	return processWakeDeliveryToPB(&in)
-}
-
-func ProcessWakeDeliveryFromPB(m *pb.ProcessWakeDelivery) (registry.ProcessWakeDelivery, error) {
-	return decode(m, "processWakeDelivery", (*decoder).processWakeDelivery)
 }
 
 func processWakeDeliveryToPB(in *registry.ProcessWakeDelivery) *pb.ProcessWakeDelivery {
@@ -3920,12 +3308,6 @@ func (d *decoder) processWakeDelivery(m *pb.ProcessWakeDelivery) registry.Proces
 	}
 }
 
-func ProvenanceToPB(in registry.Provenance) *pb.Provenance { return provenanceToPB(&in) }
-
-func ProvenanceFromPB(m *pb.Provenance) (registry.Provenance, error) {
-	return decode(m, "provenance", (*decoder).provenance)
-}
-
 func provenanceToPB(in *registry.Provenance) *pb.Provenance {
 	out := new(pb.Provenance)
 	fillProvenance(out, in)
@@ -3947,14 +3329,6 @@ func (d *decoder) provenance(m *pb.Provenance) registry.Provenance {
 		Originator: nested(d, m.Originator, "originator", (*decoder).originator),
 		CausedBy:   optional(d, m.CausedBy, "caused_by", (*decoder).causalRef),
 	}
-}
-
-func QuestionFilterToPB(in registry.QuestionFilter) *pb.QuestionFilter {
-	return questionFilterToPB(&in)
-}
-
-func QuestionFilterFromPB(m *pb.QuestionFilter) (registry.QuestionFilter, error) {
-	return decode(m, "questionFilter", (*decoder).questionFilter)
 }
 
 func questionFilterToPB(in *registry.QuestionFilter) *pb.QuestionFilter {
@@ -3980,12 +3354,6 @@ func (d *decoder) questionFilter(m *pb.QuestionFilter) registry.QuestionFilter {
 	}
 }
 
-func RefusedEndToPB(in registry.RefusedEnd) *pb.RefusedEnd { return refusedEndToPB(&in) }
-
-func RefusedEndFromPB(m *pb.RefusedEnd) (registry.RefusedEnd, error) {
-	return decode(m, "refusedEnd", (*decoder).refusedEnd)
-}
-
 func refusedEndToPB(in *registry.RefusedEnd) *pb.RefusedEnd {
 	out := new(pb.RefusedEnd)
 	fillRefusedEnd(out, in)
@@ -4005,14 +3373,6 @@ func (d *decoder) refusedEnd(m *pb.RefusedEnd) registry.RefusedEnd {
 		Index:   m.Index,
 		Refusal: optional(d, m.Refusal, "refusal", (*decoder).error),
 	}
-}
-
-func ReopenedQuestionToPB(in registry.ReopenedQuestion) *pb.ReopenedQuestion {
-	return reopenedQuestionToPB(&in)
-}
-
-func ReopenedQuestionFromPB(m *pb.ReopenedQuestion) (registry.ReopenedQuestion, error) {
-	return decode(m, "reopenedQuestion", (*decoder).reopenedQuestion)
 }
 
 func reopenedQuestionToPB(in *registry.ReopenedQuestion) *pb.ReopenedQuestion {
@@ -4036,12 +3396,6 @@ func (d *decoder) reopenedQuestion(m *pb.ReopenedQuestion) registry.ReopenedQues
 	}
 }
 
-func ReplayToPB(in registry.Replay) *pb.Replay { return replayToPB(&in) }
-
-func ReplayFromPB(m *pb.Replay) (registry.Replay, error) {
-	return decode(m, "replay", (*decoder).replay)
-}
-
 func replayToPB(in *registry.Replay) *pb.Replay {
 	out := new(pb.Replay)
 	fillReplay(out, in)
@@ -4061,10 +3415,6 @@ func (d *decoder) replay(m *pb.Replay) registry.Replay {
 	}
 }
 
-func RerunToPB(in registry.Rerun) *pb.Rerun { return rerunToPB(&in) }
-
-func RerunFromPB(m *pb.Rerun) (registry.Rerun, error) { return decode(m, "rerun", (*decoder).rerun) }
-
 func rerunToPB(in *registry.Rerun) *pb.Rerun {
 	out := new(pb.Rerun)
 	fillRerun(out, in)
@@ -4082,12 +3432,6 @@ func (d *decoder) rerun(m *pb.Rerun) registry.Rerun {
 	return registry.Rerun{
 		Names: m.Names,
 	}
-}
-
-func RetentionRuleToPB(in registry.RetentionRule) *pb.RetentionRule { return retentionRuleToPB(&in) }
-
-func RetentionRuleFromPB(m *pb.RetentionRule) (registry.RetentionRule, error) {
-	return decode(m, "retentionRule", (*decoder).retentionRule)
 }
 
 func retentionRuleToPB(in *registry.RetentionRule) *pb.RetentionRule {
@@ -4119,12 +3463,6 @@ func (d *decoder) retentionRule(m *pb.RetentionRule) registry.RetentionRule {
 	}
 }
 
-func RevocationToPB(in registry.Revocation) *pb.Revocation { return revocationToPB(&in) }
-
-func RevocationFromPB(m *pb.Revocation) (registry.Revocation, error) {
-	return decode(m, "revocation", (*decoder).revocation)
-}
-
 func revocationToPB(in *registry.Revocation) *pb.Revocation {
 	out := new(pb.Revocation)
 	fillRevocation(out, in)
@@ -4146,12 +3484,6 @@ func (d *decoder) revocation(m *pb.Revocation) registry.Revocation {
 		AtMs:    m.AtMs,
 		Blocked: m.Blocked,
 	}
-}
-
-func RunFailureToPB(in registry.RunFailure) *pb.RunFailure { return runFailureToPB(&in) }
-
-func RunFailureFromPB(m *pb.RunFailure) (registry.RunFailure, error) {
-	return decode(m, "runFailure", (*decoder).runFailure)
 }
 
 func runFailureToPB(in *registry.RunFailure) *pb.RunFailure {
@@ -4179,12 +3511,6 @@ func (d *decoder) runFailure(m *pb.RunFailure) registry.RunFailure {
 	}
 }
 
-func ScheduleKeyToPB(in registry.ScheduleKey) *pb.ScheduleKey { return scheduleKeyToPB(&in) }
-
-func ScheduleKeyFromPB(m *pb.ScheduleKey) (registry.ScheduleKey, error) {
-	return decode(m, "scheduleKey", (*decoder).scheduleKey)
-}
-
 func scheduleKeyToPB(in *registry.ScheduleKey) *pb.ScheduleKey {
 	out := new(pb.ScheduleKey)
 	fillScheduleKey(out, in)
@@ -4204,14 +3530,6 @@ func (d *decoder) scheduleKey(m *pb.ScheduleKey) registry.ScheduleKey {
 		Name: m.Name,
 		Kind: m.Kind,
 	}
-}
-
-func ScheduleRecordToPB(in registry.ScheduleRecord) *pb.ScheduleRecord {
-	return scheduleRecordToPB(&in)
-}
-
-func ScheduleRecordFromPB(m *pb.ScheduleRecord) (registry.ScheduleRecord, error) {
-	return decode(m, "scheduleRecord", (*decoder).scheduleRecord)
 }
 
 func scheduleRecordToPB(in *registry.ScheduleRecord) *pb.ScheduleRecord {
@@ -4257,12 +3575,6 @@ func (d *decoder) scheduleRecord(m *pb.ScheduleRecord) registry.ScheduleRecord {
 	}
 }
 
-func ScheduleRunToPB(in registry.ScheduleRun) *pb.ScheduleRun { return scheduleRunToPB(&in) }
-
-func ScheduleRunFromPB(m *pb.ScheduleRun) (registry.ScheduleRun, error) {
-	return decode(m, "scheduleRun", (*decoder).scheduleRun)
-}
-
 func scheduleRunToPB(in *registry.ScheduleRun) *pb.ScheduleRun {
 	out := new(pb.ScheduleRun)
 	fillScheduleRun(out, in)
@@ -4284,12 +3596,6 @@ func (d *decoder) scheduleRun(m *pb.ScheduleRun) registry.ScheduleRun {
 		ProcessID: m.ProcessId,
 		State:     word[registry.ProcessState](d, m.State, "state"),
 	}
-}
-
-func ScheduleSpecToPB(in registry.ScheduleSpec) *pb.ScheduleSpec { return scheduleSpecToPB(&in) }
-
-func ScheduleSpecFromPB(m *pb.ScheduleSpec) (registry.ScheduleSpec, error) {
-	return decode(m, "scheduleSpec", (*decoder).scheduleSpec)
 }
 
 func scheduleSpecToPB(in *registry.ScheduleSpec) *pb.ScheduleSpec {
@@ -4317,12 +3623,6 @@ func (d *decoder) scheduleSpec(m *pb.ScheduleSpec) registry.ScheduleSpec {
 	}
 }
 
-func ScheduledJobToPB(in registry.ScheduledJob) *pb.ScheduledJob { return scheduledJobToPB(&in) }
-
-func ScheduledJobFromPB(m *pb.ScheduledJob) (registry.ScheduledJob, error) {
-	return decode(m, "scheduledJob", (*decoder).scheduledJob)
-}
-
 func scheduledJobToPB(in *registry.ScheduledJob) *pb.ScheduledJob {
 	out := new(pb.ScheduledJob)
 	fillScheduledJob(out, in)
@@ -4344,18 +3644,6 @@ func (d *decoder) scheduledJob(m *pb.ScheduledJob) registry.ScheduledJob {
 	}
 }
 
-func SelectorToPB(in registry.Selector) *pb.Selector { return selectorToPB(&in) }
-
-func SelectorFromPB(m *pb.Selector) (registry.Selector, error) {
-	return decode(m, "selector", (*decoder).selector)
-}
-
-func SerialKeyToPB(in registry.SerialKey) *pb.SerialKey { return serialKeyToPB(&in) }
-
-func SerialKeyFromPB(m *pb.SerialKey) (registry.SerialKey, error) {
-	return decode(m, "serialKey", (*decoder).serialKey)
-}
-
 func serialKeyToPB(in *registry.SerialKey) *pb.SerialKey {
 	out := new(pb.SerialKey)
 	fillSerialKey(out, in)
@@ -4373,12 +3661,6 @@ func (d *decoder) serialKey(m *pb.SerialKey) registry.SerialKey {
 	return registry.SerialKey{
 		Key: m.Key,
 	}
-}
-
-func SerialWaitToPB(in registry.SerialWait) *pb.SerialWait { return serialWaitToPB(&in) }
-
-func SerialWaitFromPB(m *pb.SerialWait) (registry.SerialWait, error) {
-	return decode(m, "serialWait", (*decoder).serialWait)
 }
 
 func serialWaitToPB(in *registry.SerialWait) *pb.SerialWait {
@@ -4404,10 +3686,6 @@ func (d *decoder) serialWait(m *pb.SerialWait) registry.SerialWait {
 
 func SessionScopeToPB(in registry.SessionScope) *pb.SessionScope { return sessionScopeToPB(&in) }
 
-func SessionScopeFromPB(m *pb.SessionScope) (registry.SessionScope, error) {
-	return decode(m, "sessionScope", (*decoder).sessionScope)
-}
-
 func sessionScopeToPB(in *registry.SessionScope) *pb.SessionScope {
 	out := new(pb.SessionScope)
 	fillSessionScope(out, in)
@@ -4431,10 +3709,6 @@ func (d *decoder) sessionScope(m *pb.SessionScope) registry.SessionScope {
 
 func SessionStampToPB(in registry.SessionStamp) *pb.SessionStamp { return sessionStampToPB(&in) }
 
-func SessionStampFromPB(m *pb.SessionStamp) (registry.SessionStamp, error) {
-	return decode(m, "sessionStamp", (*decoder).sessionStamp)
-}
-
 func sessionStampToPB(in *registry.SessionStamp) *pb.SessionStamp {
 	out := new(pb.SessionStamp)
 	fillSessionStamp(out, in)
@@ -4456,12 +3730,6 @@ func (d *decoder) sessionStamp(m *pb.SessionStamp) registry.SessionStamp {
 		Sequence: m.Sequence,
 		Floor:    m.Floor,
 	}
-}
-
-func StepFailureToPB(in registry.StepFailure) *pb.StepFailure { return stepFailureToPB(&in) }
-
-func StepFailureFromPB(m *pb.StepFailure) (registry.StepFailure, error) {
-	return decode(m, "stepFailure", (*decoder).stepFailure)
 }
 
 func stepFailureToPB(in *registry.StepFailure) *pb.StepFailure {
@@ -4491,12 +3759,6 @@ func (d *decoder) stepFailure(m *pb.StepFailure) registry.StepFailure {
 	}
 }
 
-func StoredStepToPB(in registry.StoredStep) *pb.StoredStep { return storedStepToPB(&in) }
-
-func StoredStepFromPB(m *pb.StoredStep) (registry.StoredStep, error) {
-	return decode(m, "storedStep", (*decoder).storedStep)
-}
-
 func storedStepToPB(in *registry.StoredStep) *pb.StoredStep {
 	out := new(pb.StoredStep)
 	fillStoredStep(out, in)
@@ -4520,14 +3782,6 @@ func (d *decoder) storedStep(m *pb.StoredStep) registry.StoredStep {
 	}
 }
 
-func SuspensionUpdateToPB(in registry.SuspensionUpdate) *pb.SuspensionUpdate {
-	return suspensionUpdateToPB(&in)
-}
-
-func SuspensionUpdateFromPB(m *pb.SuspensionUpdate) (registry.SuspensionUpdate, error) {
-	return decode(m, "suspensionUpdate", (*decoder).suspensionUpdate)
-}
-
 func suspensionUpdateToPB(in *registry.SuspensionUpdate) *pb.SuspensionUpdate {
 	out := new(pb.SuspensionUpdate)
 	fillSuspensionUpdate(out, in)
@@ -4547,12 +3801,6 @@ func (d *decoder) suspensionUpdate(m *pb.SuspensionUpdate) registry.SuspensionUp
 		FencingToken: m.FencingToken,
 		Late:         optional(d, m.Late, "late", (*decoder).lateCall),
 	}
-}
-
-func TemplateFieldToPB(in registry.TemplateField) *pb.TemplateField { return templateFieldToPB(&in) }
-
-func TemplateFieldFromPB(m *pb.TemplateField) (registry.TemplateField, error) {
-	return decode(m, "templateField", (*decoder).templateField)
 }
 
 func templateFieldToPB(in *registry.TemplateField) *pb.TemplateField {
@@ -4576,12 +3824,6 @@ func (d *decoder) templateField(m *pb.TemplateField) registry.TemplateField {
 	}
 }
 
-func TerminalSpecToPB(in registry.TerminalSpec) *pb.TerminalSpec { return terminalSpecToPB(&in) }
-
-func TerminalSpecFromPB(m *pb.TerminalSpec) (registry.TerminalSpec, error) {
-	return decode(m, "terminalSpec", (*decoder).terminalSpec)
-}
-
 func terminalSpecToPB(in *registry.TerminalSpec) *pb.TerminalSpec {
 	out := new(pb.TerminalSpec)
 	fillTerminalSpec(out, in)
@@ -4602,8 +3844,6 @@ func (d *decoder) terminalSpec(m *pb.TerminalSpec) registry.TerminalSpec {
 		AwaitOutput: optional(d, m.AwaitOutput, "await_output", (*decoder).selector),
 	}
 }
-
-func TokenToPB(in registry.Token) *pb.Token { return tokenToPB(&in) }
 
 func TokenFromPB(m *pb.Token) (registry.Token, error) { return decode(m, "token", (*decoder).token) }
 
@@ -4648,12 +3888,6 @@ func (d *decoder) token(m *pb.Token) registry.Token {
 	}
 }
 
-func TreeCountsToPB(in registry.TreeCounts) *pb.TreeCounts { return treeCountsToPB(&in) }
-
-func TreeCountsFromPB(m *pb.TreeCounts) (registry.TreeCounts, error) {
-	return decode(m, "treeCounts", (*decoder).treeCounts)
-}
-
 func treeCountsToPB(in *registry.TreeCounts) *pb.TreeCounts {
 	out := new(pb.TreeCounts)
 	fillTreeCounts(out, in)
@@ -4681,12 +3915,6 @@ func (d *decoder) treeCounts(m *pb.TreeCounts) registry.TreeCounts {
 	}
 }
 
-func UniqueKeyToPB(in registry.UniqueKey) *pb.UniqueKey { return uniqueKeyToPB(&in) }
-
-func UniqueKeyFromPB(m *pb.UniqueKey) (registry.UniqueKey, error) {
-	return decode(m, "uniqueKey", (*decoder).uniqueKey)
-}
-
 func uniqueKeyToPB(in *registry.UniqueKey) *pb.UniqueKey {
 	out := new(pb.UniqueKey)
 	fillUniqueKey(out, in)
@@ -4706,12 +3934,6 @@ func (d *decoder) uniqueKey(m *pb.UniqueKey) registry.UniqueKey {
 		Key:          m.Key,
 		UntilStarted: m.UntilStarted,
 	}
-}
-
-func UnitRateToPB(in registry.UnitRate) *pb.UnitRate { return unitRateToPB(&in) }
-
-func UnitRateFromPB(m *pb.UnitRate) (registry.UnitRate, error) {
-	return decode(m, "unitRate", (*decoder).unitRate)
 }
 
 func unitRateToPB(in *registry.UnitRate) *pb.UnitRate {
@@ -4735,12 +3957,6 @@ func (d *decoder) unitRate(m *pb.UnitRate) registry.UnitRate {
 		Amount: m.Amount,
 		PerMs:  m.PerMs,
 	}
-}
-
-func UnitRatesToPB(in registry.UnitRates) *pb.UnitRates { return unitRatesToPB(&in) }
-
-func UnitRatesFromPB(m *pb.UnitRates) (registry.UnitRates, error) {
-	return decode(m, "unitRates", (*decoder).unitRates)
 }
 
 func unitRatesToPB(in *registry.UnitRates) *pb.UnitRates {
@@ -4787,14 +4003,6 @@ func (d *decoder) usage(m *pb.Usage) registry.Usage {
 	}
 }
 
-func ValueStoreStatusToPB(in registry.ValueStoreStatus) *pb.ValueStoreStatus {
-	return valueStoreStatusToPB(&in)
-}
-
-func ValueStoreStatusFromPB(m *pb.ValueStoreStatus) (registry.ValueStoreStatus, error) {
-	return decode(m, "valueStoreStatus", (*decoder).valueStoreStatus)
-}
-
 func valueStoreStatusToPB(in *registry.ValueStoreStatus) *pb.ValueStoreStatus {
 	out := new(pb.ValueStoreStatus)
 	fillValueStoreStatus(out, in)
@@ -4819,10 +4027,6 @@ func (d *decoder) valueStoreStatus(m *pb.ValueStoreStatus) registry.ValueStoreSt
 }
 
 func WaitStateToPB(in registry.WaitState) *pb.WaitState { return waitStateToPB(&in) }
-
-func WaitStateFromPB(m *pb.WaitState) (registry.WaitState, error) {
-	return decode(m, "waitState", (*decoder).waitState)
-}
 
 func waitStateToPB(in *registry.WaitState) *pb.WaitState {
 	out := new(pb.WaitState)
@@ -4853,12 +4057,6 @@ func (d *decoder) waitState(m *pb.WaitState) registry.WaitState {
 	}
 }
 
-func WakeSpecToPB(in registry.WakeSpec) *pb.WakeSpec { return wakeSpecToPB(&in) }
-
-func WakeSpecFromPB(m *pb.WakeSpec) (registry.WakeSpec, error) {
-	return decode(m, "wakeSpec", (*decoder).wakeSpec)
-}
-
 func wakeSpecToPB(in *registry.WakeSpec) *pb.WakeSpec {
 	out := new(pb.WakeSpec)
 	fillWakeSpec(out, in)
@@ -4881,8 +4079,6 @@ func (d *decoder) wakeSpec(m *pb.WakeSpec) registry.WakeSpec {
 		DedupeKey: nested(d, m.DedupeKey, "dedupe_key", (*decoder).dedupeKey),
 	}
 }
-
-func WorkCountToPB(in registry.WorkCount) *pb.WorkCount { return workCountToPB(&in) }
 
 func WorkCountFromPB(m *pb.WorkCount) (registry.WorkCount, error) {
 	return decode(m, "workCount", (*decoder).workCount)
@@ -4927,12 +4123,6 @@ func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
 	}
 }
 
-func WorkerToPB(in registry.Worker) *pb.Worker { return workerToPB(&in) }
-
-func WorkerFromPB(m *pb.Worker) (registry.Worker, error) {
-	return decode(m, "worker", (*decoder).worker)
-}
-
 func workerToPB(in *registry.Worker) *pb.Worker {
 	out := new(pb.Worker)
 	fillWorker(out, in)
@@ -4974,14 +4164,6 @@ func (d *decoder) worker(m *pb.Worker) registry.Worker {
 		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
 		Workflows:       list(d, m.Workflows, "workflows", (*decoder).workflowHandler),
 	}
-}
-
-func WorkflowHandlerToPB(in registry.WorkflowHandler) *pb.WorkflowHandler {
-	return workflowHandlerToPB(&in)
-}
-
-func WorkflowHandlerFromPB(m *pb.WorkflowHandler) (registry.WorkflowHandler, error) {
-	return decode(m, "workflowHandler", (*decoder).workflowHandler)
 }
 
 func workflowHandlerToPB(in *registry.WorkflowHandler) *pb.WorkflowHandler {

@@ -24,13 +24,13 @@ type trip struct {
 func newTrip[G any, P any, M interface {
 	*P
 	proto.Message
-}](encode func(G) M, decode func(M) (G, error)) trip {
+}](name string, encode func(*G) M, read func(*decoder, *P) G) trip {
 	return trip{
 		registryType: reflect.TypeFor[G](),
 		make:         func(f wiretest.Filler) any { return wiretest.Make[G](f) },
-		encode:       func(value any) proto.Message { return encode(value.(G)) },
+		encode:       func(value any) proto.Message { return encode(new(value.(G))) },
 		decode: func(m proto.Message) (any, error) {
-			value, err := decode(m.(M))
+			value, err := decode((*P)(m.(M)), name, read)
 			return value, err
 		},
 		empty: M(new(P)),

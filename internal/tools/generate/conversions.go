@@ -14,9 +14,9 @@ const module = "github.com/holdfast-registry/holdfast/"
 //	func fillFence(out *pb.Fence, in *registry.Fence)     // for lists: one allocation for all
 //	func (d *decoder) fence(m *pb.Fence) registry.Fence
 //
-// It also writes FenceToPB and FenceFromPB for other packages. Fields are matched by name. A
-// handwritten conversion that only adds something can call fillFenceFields or d.fenceFields, which
-// are then generated.
+// It also writes FenceToPB and FenceFromPB, each only if another package calls it. Fields are
+// matched by name. A handwritten conversion that only adds something can call fillFenceFields or
+// d.fenceFields, which are then generated.
 func (g *generator) conversions() map[string]string {
 	write := g.begin("transport/wire", "wire", "math", "google.golang.org/protobuf/proto", module+"registry", module+"registry/operation", module+"transport/pb")
 	write("var _ = math.MaxUint8\n\n")
@@ -46,10 +46,10 @@ var partsOfStreams = map[string]bool{"EventWatch": true, "WatchedEvents": true}
 
 func (g *generator) convert(write func(string, ...any), name, message string) {
 	small, byHand := lower(name), g.wire.declared
-	if !byHand[name+"ToPB"] {
+	if g.called[name+"ToPB"] && !byHand[name+"ToPB"] {
 		write("func %sToPB(in registry.%s) *pb.%s { return %sToPB(&in) }\n\n", name, name, message, small)
 	}
-	if !byHand[name+"FromPB"] {
+	if g.called[name+"FromPB"] && !byHand[name+"FromPB"] {
 		write("func %sFromPB(m *pb.%s) (registry.%s, error) { return decode(m, %q, (*decoder).%s) }\n\n", name, message, name, small, small)
 	}
 	parts := g.partsOf("", g.registry.structs[name], message)

@@ -39,7 +39,11 @@ func main() {
 
 // generate returns the generated files by path. root is the module's directory.
 func generate(root string) (map[string][]byte, error) {
-	g := generator{packages: make(map[string]*sources), texts: make(map[string]*bytes.Buffer)}
+	called, err := calledConversions(root)
+	if err != nil {
+		return nil, err
+	}
+	g := generator{called: called, packages: make(map[string]*sources), texts: make(map[string]*bytes.Buffer)}
 	for _, folder := range []string{"registry", "registry/operation", "transport", "transport/pb", "transport/wire", "client", "internal/core/jobs"} {
 		read, err := readSources(filepath.Join(root, folder))
 		if err != nil {
@@ -75,6 +79,8 @@ type generator struct {
 	registry, messages, wire *sources
 	texts                    map[string]*bytes.Buffer
 	problems                 []string
+	// called has the names of the conversions that other packages call.
+	called map[string]bool
 }
 
 func (g *generator) problem(format string, args ...any) {

@@ -5,9 +5,11 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 )
 
@@ -65,6 +67,29 @@ func readSources(folder string) (*sources, error) {
 		}
 	}
 	return s, nil
+}
+
+var conversionCall = regexp.MustCompile(`\bwire\.(\w+(?:To|From)PB)\b`)
+
+// calledConversions returns the conversions of package wire that any Go file below root mentions.
+func calledConversions(root string) (map[string]bool, error) {
+	called := make(map[string]bool)
+	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && path != root && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "node_modules"):
+			return filepath.SkipDir
+		case entry.IsDir() || filepath.Ext(path) != ".go":
+			return nil
+		}
+		text, err := os.ReadFile(path)
+		for _, match := range conversionCall.FindAllSubmatch(text, -1) {
+			called[string(match[1])] = true
+		}
+		return err
+	})
+	return called, err
 }
 
 func (s *sources) add(declaration ast.Decl) {

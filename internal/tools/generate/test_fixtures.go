@@ -13,7 +13,7 @@ func (g *generator) tests(calls []call, pairs map[string]string) {
 	write("var trips = []trip{\n")
 	for _, name := range sortedKeys(pairs) {
 		if !g.wire.declared[name+"FromPB"] {
-			write("newTrip(%sToPB, %sFromPB),\n", name, name)
+			write("newTrip(%[1]q, %[1]sToPB, (*decoder).%[1]s),\n", lower(name))
 		}
 	}
 	write("}\n")
