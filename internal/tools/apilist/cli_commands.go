@@ -114,7 +114,6 @@ func settingLines() ([]string, error) {
 			}
 		})
 	})
-	// A directory that an older release lacks matches no files.
 	for _, dir := range []string{"client", "internal/app/cli", "internal/app/cli/*", "internal/app/config", "internal/app/demo", "internal/app/supervisor", "internal/app/tracing", "internal/core/probe"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {

@@ -10,8 +10,7 @@ import (
 
 // addPrinted lists what each command prints with --output json. It relies on two conventions: a
 // command's constructor calls those of its subcommands, and all output goes through methods whose
-// names start with Emit, and whose first argument is the value. Releases up to 0.3.0 have these
-// names in lower case.
+// names start with Emit, and whose first argument is the value.
 func (s *source) addPrinted(shapes *shapes) {
 	// The key is a name, because a function has another object in each package that imports it.
 	functions := make(map[string]*ast.FuncDecl)
@@ -38,7 +37,7 @@ func (s *source) addPrinted(shapes *shapes) {
 					add(used, command, seen)
 				}
 			case *ast.CallExpr:
-				if called, ok := node.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(strings.ToLower(called.Sel.Name), "emit") {
+				if called, ok := node.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(called.Sel.Name, "Emit") {
 					shapes.add(command+" prints", s.info.Types[node.Args[0]].Type)
 				}
 			}

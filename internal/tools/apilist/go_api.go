@@ -14,7 +14,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 )
 
@@ -49,14 +48,6 @@ func compiled(patterns ...string) (map[string]goPackage, types.Importer, error) 
 	return packages, importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		return os.Open(packages[path].Export)
 	}), nil
-}
-
-// present omits the directories and patterns that an older release does not have.
-func present(patterns ...string) []string {
-	return slices.DeleteFunc(patterns, func(pattern string) bool {
-		_, err := os.Stat(strings.TrimSuffix(pattern, "/..."))
-		return errors.Is(err, os.ErrNotExist)
-	})
 }
 
 // exportedNames lists the exported names of packages.
@@ -205,7 +196,7 @@ func (n *namer) text(t types.Type) string {
 		}
 		return p.Name()
 	})
-	// The standard library's json.RawMessage is an alias, and the released lists have its name.
+	// The standard library's json.RawMessage is an alias, and users know it by that name.
 	text = strings.ReplaceAll(text, "jsontext.Value", "json.RawMessage")
 	// The compiler names the results of a function that returns from a loop over an iterator.
 	parsed, err := parser.ParseExpr(strings.ReplaceAll(text, "#rv", "rv"))

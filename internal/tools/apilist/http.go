@@ -7,16 +7,13 @@ import (
 	"go/token"
 	"go/types"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
-	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/holdfast-registry/holdfast/transport/httpapi"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -34,7 +31,7 @@ const jobsFiles = "holdfast/v1/jobs"
 // own JSON encoding are listed in json.txt.
 func httpLines() ([]string, error) {
 	lines := make(map[string]bool)
-	for _, dir := range present("internal/app/node", "internal/app/profiles") {
+	for _, dir := range []string{"internal/app/node", "internal/app/profiles"} {
 		routes, err := load(dir)
 		if err != nil {
 			return nil, err
@@ -59,18 +56,10 @@ func httpLines() ([]string, error) {
 	}
 	requests := messages{title: "takes", forms: api.formsOf("requestForms", lines), lines: lines}
 	answers := messages{title: "answers", forms: api.formsOf("answerForms", lines), lines: lines}
-	files := []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto}
-	// Older releases have neither the Jobs service nor its document, so both are looked up by name.
-	if jobs, err := protoregistry.GlobalFiles.FindFileByPath(jobsFiles + ".proto"); err == nil {
-		files = append(files, jobs)
-	}
-	if path, ok := api.types.Scope().Lookup("OpenAPIPath").(*types.Const); ok {
-		lines["GET "+constant.StringVal(path.Val())] = true
-	}
-	if prefix, ok := api.types.Scope().Lookup("PublicPrefix").(*types.Const); ok {
-		lines["GET "+constant.StringVal(prefix.Val())+"FollowStream"] = true
-	}
-	for _, route := range api.customRoutes() {
+	files := []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto, pb.File_holdfast_v1_jobs_proto}
+	lines["GET "+httpapi.OpenAPIPath] = true
+	lines["GET "+httpapi.PublicPrefix+"FollowStream"] = true
+	for _, route := range customRoutes {
 		route.add(&requests, &answers)
 	}
 	for _, file := range files {
@@ -100,43 +89,24 @@ func httpLines() ([]string, error) {
 type customRoute struct {
 	name    string
 	methods []string
-	// takes names the message with the arguments, and answers that of the response or event, if any.
-	takes, answers protoreflect.Name
+	// takes is the message with the arguments, and answers that of the response or event, if any.
+	takes, answers proto.Message
 }
 
-// customRoutes returns those whose name is a string in the package's source.
-func (s *source) customRoutes() []customRoute {
-	routes := []customRoute{
-		{"FollowStream", []string{"GET"}, "ReadStreamRequest", "JobStreamChunk"},
-		{"ReadValue", []string{"GET", "POST"}, "JobValueLocation", ""},
-		{"UploadValue", []string{"POST"}, "UploadValueRequest", "UploadValueResponse"},
-	}
-	named := make(map[string]bool)
-	for _, expression := range s.info.Types {
-		if expression.Value != nil && expression.Value.Kind() == constant.String {
-			named[constant.StringVal(expression.Value)] = true
-		}
-	}
-	return slices.DeleteFunc(routes, func(r customRoute) bool { return !named[r.name] })
+var customRoutes = []customRoute{
+	{"FollowStream", []string{"GET"}, &pb.ReadStreamRequest{}, &pb.JobStreamChunk{}},
+	{"ReadValue", []string{"GET", "POST"}, &pb.JobValueLocation{}, nil},
+	{"UploadValue", []string{"POST"}, &pb.UploadValueRequest{}, &pb.UploadValueResponse{}},
 }
 
 func (r customRoute) add(requests, answers *messages) {
 	for _, method := range r.methods {
 		requests.lines[method+" /api/v1/"+r.name] = true
 	}
-	requests.addFields(r.name, messageNamed(r.takes))
-	if r.answers != "" {
-		answers.addAnswer(r.name, messageNamed(r.answers))
+	requests.addFields(r.name, r.takes.ProtoReflect().Descriptor())
+	if r.answers != nil {
+		answers.addAnswer(r.name, r.answers.ProtoReflect().Descriptor())
 	}
-}
-
-// messageNamed looks a message up at run time, because older releases lack its Go type.
-func messageNamed(name protoreflect.Name) protoreflect.MessageDescriptor {
-	found, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName("holdfast.v1").Append(name))
-	if err != nil {
-		panic(fmt.Sprintf("message %s: %v", name, err))
-	}
-	return found.Descriptor()
 }
 
 // formsOf parses one of the tables in transport/httpapi/json_codecs.go, which map messages to the
@@ -240,21 +210,6 @@ func (m *messages) kind(field protoreflect.FieldDescriptor) string {
 		return "list of " + kind
 	}
 	return kind
-}
-
-// writeProtos writes the protobuf descriptors for "buf breaking".
-func writeProtos(to string) error {
-	set := &descriptorpb.FileDescriptorSet{}
-	protoregistry.GlobalFiles.RangeFilesByPackage("holdfast.v1", func(file protoreflect.FileDescriptor) bool {
-		set.File = append(set.File, protodesc.ToFileDescriptorProto(file))
-		return true
-	})
-	slices.SortFunc(set.File, func(a, b *descriptorpb.FileDescriptorProto) int { return strings.Compare(a.GetName(), b.GetName()) })
-	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(set)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(to, text, 0o644)
 }
 
 // methodOf returns the method to which a handler is restricted, as a prefix of its pattern.

@@ -55,11 +55,9 @@ func registryTypes() []reflect.Type {
 			found = append(found, t)
 		}
 	}
-	// Newer calls are looked up by name, because a test also builds this tool in the last release.
-	for _, name := range []string{"PauseSchedule", "GetBulk", "ListLimits", "ListQuestions", "AcquireLock", "AwaitLockChanges"} {
-		if method, ok := reflect.TypeFor[*client.Client]().MethodByName(name); ok {
-			add(method.Type.Out(0))
-		}
+	c := new(client.Client)
+	for _, call := range []any{c.PauseSchedule, c.GetBulk, c.ListLimits, c.ListQuestions, c.AcquireLock, c.AwaitLockChanges} {
+		add(reflect.TypeOf(call).Out(0))
 	}
 	for _, calls := range []reflect.Type{
 		reflect.TypeFor[registry.Registry](), reflect.TypeFor[registry.Queue](), reflect.TypeFor[registry.Admin](), reflect.TypeFor[registry.Tokens](),

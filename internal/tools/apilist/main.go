@@ -1,9 +1,9 @@
-// Command apilist lists the public API, one feature per line, and adds new lines to api/next. Its
-// test checks the current API against the lists of all released versions. See
-// docs/reference/compatibility.md.
+// Command apilist rewrites the files in api/, which list the public API with one feature per line,
+// so that a change of the API shows in a commit's diff. See docs/design/api-changes.md.
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -12,26 +12,19 @@ import (
 	"strings"
 )
 
-// next holds the lines that no released version has. It may be empty or absent. The other
-// directory in api has the lists of the newest release, and is named after its commit.
-const next = "next"
+// needs marks a line that states a requirement on users: a method of an interface that they
+// implement, or a required flag or field.
+const needs = " needs "
 
-// list is one text file under api.
+// list is one text file in api/. Its lines are generated from the module root.
 type list struct {
-	name string
-	make func() ([]string, error)
+	name  string
+	lines func() ([]string, error)
 }
 
-// lists are generated from the module root. They use only code that released versions also have,
-// because a test generates the lists of those versions too.
 var lists = []list{
 	{"go.txt", func() ([]string, error) {
-		return exportedNames(present("./client/...", "./embedded/...", "./registry/...", "./work/...")...)
-	}},
-	{"go-inside.txt", func() ([]string, error) {
-		// buf checks transport/pb.
-		return exportedNames(present("./cluster", "./cluster/wal", "./decide", "./fsm", "./transport",
-			"./transport/httpapi", "./transport/pipeline", "./transport/wire/...")...)
+		return exportedNames("./client/...", "./embedded/...", "./registry/...", "./work/...")
 	}},
 	{"commands.txt", commandLines},
 	{"settings.txt", settingLines},
@@ -51,89 +44,35 @@ func selected() []list {
 	return lists
 }
 
-// invocation returns the command that adds the new lines of the selected lists.
-func invocation() string {
-	if *sdk {
-		return "go run ./internal/tools/apilist -sdk"
-	}
-	return "go run ./internal/tools/apilist"
-}
-
 func main() {
-	whole := flag.String("whole", "", "write the complete lists to this `directory` instead of adding new lines to api/next")
 	flag.Parse()
-	write := addNew
-	if *whole != "" {
-		write = func() error { return writeWhole(*whole) }
-	}
-	if err := write(); err != nil {
-		fmt.Fprintln(os.Stderr, "apilist:", err)
-		os.Exit(1)
-	}
-}
-
-// addNew adds the new lines to api/next and prints them. It never removes a line.
-func addNew() error {
 	for _, l := range selected() {
-		known, err := readLists("api", l.name)
-		if err != nil {
-			return err
-		}
-		today, err := l.today()
-		if err != nil {
-			return err
-		}
-		added := known.added(today)
-		if len(added) == 0 {
-			continue
-		}
-		fmt.Printf("api/next/%s:\n\t%s\n", l.name, strings.Join(added, "\n\t"))
-		for line, version := range known {
-			if version == next {
-				added = append(added, line)
-			}
-		}
-		if err := writeLines(filepath.Join("api", next, l.name), added); err != nil {
-			return err
+		if err := l.write(); err != nil {
+			fmt.Fprintf(os.Stderr, "apilist: %s: %v\n", l.name, err)
+			os.Exit(1)
 		}
 	}
-	return nil
 }
 
-// writeWhole writes the complete current lists and the protobuf descriptors.
-func writeWhole(folder string) error {
-	for _, l := range selected() {
-		today, err := l.today()
-		if err == nil {
-			err = writeLines(filepath.Join(folder, l.name), today)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if *sdk {
-		return nil
-	}
-	return writeProtos(filepath.Join(folder, "protos.binpb"))
-}
+func (l list) path() string { return filepath.Join("api", l.name) }
 
-func writeLines(file string, lines []string) error {
-	slices.Sort(lines)
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+func (l list) write() error {
+	text, err := l.text()
+	if err != nil {
 		return err
 	}
-	return os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
+	return os.WriteFile(l.path(), []byte(text), 0o644)
 }
 
-// today returns the current lines, sorted and deduplicated.
-func (l *list) today() ([]string, error) {
-	lines, err := l.make()
+// text returns the content that the file should have.
+func (l list) text() (string, error) {
+	lines, err := l.lines()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", l.name, err)
+		return "", err
 	}
 	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s: the list is empty", l.name)
+		return "", errors.New("the list is empty")
 	}
 	slices.Sort(lines)
-	return slices.Compact(lines), nil
+	return strings.Join(slices.Compact(lines), "\n") + "\n", nil
 }

@@ -69,11 +69,6 @@ def default_of(field: ast.AnnAssign) -> ast.expr | None:
     return field.value
 
 
-def type_parameter(node: ast.type_param) -> str:
-    """Leaves out a bound or default, as the older spelling `Generic[T]` does."""
-    return ast.unparse(node).partition(":")[0].partition(" =")[0]
-
-
 def is_dataclass(node: ast.ClassDef) -> bool:
     return any(ast.unparse(each).startswith("dataclass") for each in node.decorator_list)
 
@@ -114,7 +109,7 @@ class Lister:
         yield from self.fields(title, module, node)
         overridden = overridden | {name_of(member) for member in node.body}
         if node.type_params:
-            yield f"{title} extends Generic[{', '.join(map(type_parameter, node.type_params))}]"
+            yield f"{title} extends Generic[{', '.join(map(ast.unparse, node.type_params))}]"
         for base in node.bases:
             name = ast.unparse(base).partition("[")[0]
             found = module.find(name)
@@ -182,8 +177,6 @@ class Lister:
             case ast.Subscript(value=ast.Name(id="Literal"), slice=values):
                 for value in values.elts if isinstance(values, ast.Tuple) else [values]:
                     yield f"{title} can be {ast.unparse(value)}"
-            case ast.Starred(value=types):  # the released lists have the older spelling
-                yield f"{title}: Unpack[{self.text(module, types)}]"
             case None:
                 yield title
             case _:

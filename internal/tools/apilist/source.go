@@ -12,8 +12,6 @@ import (
 // provide.
 type source struct {
 	files []*ast.File
-	// types is the package, if only one was loaded.
-	types *types.Package
 	info  types.Info
 }
 
@@ -38,7 +36,7 @@ func load(folder string) (*source, error) {
 			s.files = append(s.files, file)
 		}
 		config := types.Config{Importer: imports}
-		if s.types, err = config.Check(p.ImportPath, set, s.files[first:], &s.info); err != nil {
+		if _, err := config.Check(p.ImportPath, set, s.files[first:], &s.info); err != nil {
 			return nil, err
 		}
 	}
