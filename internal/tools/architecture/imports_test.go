@@ -246,7 +246,7 @@ var rules = []rule{
 		name:        "the client needs grpc and protobuf only",
 		reason:      "every module that it needs becomes one of its users'",
 		from:        exactly("/client", "/client/liveness", "/registry", "/internal/core/rules", "/internal/core/jsontext", "/transport/pb", "/transport/wire", "/transport/pipeline", "/internal/core/bootclock", "/internal/core/certs", "/internal/core/locks", "/internal/core/retry", "/internal/core/simhook", "/internal/core/userinput"),
-		banned:      foreignBut("google.golang.org/grpc", "google.golang.org/protobuf", "golang.org/x/sys"),
+		banned:      foreignBut("google.golang.org/grpc", "google.golang.org/protobuf", "golang.org/x/sys", "golang.org/x/text"),
 		exampleFrom: "/client", example: "github.com/spf13/cobra",
 	},
 	{
