@@ -12,9 +12,9 @@ import (
 	"unicode/utf8"
 )
 
-// This package has its own JSON scanner, because encoding/json turns 1.0 and
-// large integers into floats, ignores the case of names, and replaces lone
-// surrogates and invalid UTF-8 by U+FFFD.
+// This package has its own scanner for speed. To enforce the limits on depth and numbers, the
+// Decoder of encoding/json/jsontext must read token by token, which takes 1.5 to 2 times the
+// instructions unless a text is mostly long strings. Its Canonicalize method writes other bytes.
 
 // SyntaxError describes an error in JSON text and its position.
 type SyntaxError struct {
