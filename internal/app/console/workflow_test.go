@@ -39,7 +39,7 @@ func TestRunView_Workflow(t *testing.T) {
 
 		output := registry.ProcessAwaitOutput{Kind: registry.OutputCancelled}
 		journal.AddVerdict(&output, []uint64{8}, obstacle)
-		_, err := s.CompleteProcess(t.Context(), id, output, claims[0].Lease.Fence())
+		_, err = s.CompleteProcess(t.Context(), id, output, claims[0].Lease.Fence())
 		check(t, err)
 		check(t, s.CompleteProcessLease(t.Context(), completion(claims[0])))
 	}
