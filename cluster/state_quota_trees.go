@@ -16,7 +16,7 @@ import (
 
 const (
 	// freeSpawnLevel applies to the children of all trees, whatever is reserved. It leaves room for the
-	// parents that were running when the state reached its quota: in a 0.3.0 worker they keep their slots.
+	// parents that were running when the state reached its quota.
 	freeSpawnLevel = 110
 	// sharedSpawnLevel does too, and includes reservedBytes. Above it, one tree at a time spawns.
 	sharedSpawnLevel = 130

@@ -153,7 +153,7 @@ func compareWorkers(a, b workerID) int {
 // describeWorker merges what is known of a worker, leaving out the kinds that caller may not use.
 func describeWorker(id workerID, pollers []poller, running map[string]int, caller *registry.Caller, nowMs uint64) registry.Worker {
 	w := registry.Worker{Name: id.name, PID: id.pid, HandlerVersions: declaredVersions(pollers, caller), Workflows: declaredWorkflows(pollers, caller)}
-	// The default ID is "hostname:pid", which is all that tells the host of an older worker.
+	// The default ID is "hostname:pid", which is all that tells the host of a worker on the bare registry.
 	if host, ok := strings.CutSuffix(id.name, ":"+strconv.FormatUint(uint64(id.pid), 10)); ok && id.pid > 0 {
 		w.Host = host
 	}

@@ -32,12 +32,12 @@ func TestTrailersWithoutAnswerInfo(t *testing.T) {
 	}
 }
 
-func TestAcceptLargeValues_ReachesTheServer(t *testing.T) {
-	sent, _ := metadata.FromOutgoingContext(AcceptLargeValues(t.Context()))
-	if !AcceptsLargeValues(metadata.NewIncomingContext(t.Context(), sent)) {
+func TestAccept_ReachesTheServer(t *testing.T) {
+	sent, _ := metadata.FromOutgoingContext(Accept(t.Context(), LargeValues))
+	if !Accepts(metadata.NewIncomingContext(t.Context(), sent), LargeValues) {
 		t.Errorf("a call with the metadata %v does not accept large values", sent)
 	}
-	if AcceptsLargeValues(t.Context()) {
+	if Accepts(t.Context(), LargeValues) {
 		t.Error("a call without metadata accepts large values")
 	}
 }

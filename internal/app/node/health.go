@@ -73,8 +73,8 @@ func (n *Node) AwaitLeader(ctx context.Context) error {
 	}
 }
 
-// AwaitFormat is like [Node.AwaitLeader], but a cluster that can raise its storage format also has a
-// moment to do so. Until then, it would reject the calls of newer features.
+// AwaitFormat is like [Node.AwaitLeader], but a cluster that has just been upgraded also has a moment
+// to raise its storage format. Until then, it would reject the calls of newer features.
 func (n *Node) AwaitFormat(ctx context.Context) error {
 	if err := n.AwaitLeader(ctx); err != nil {
 		return err

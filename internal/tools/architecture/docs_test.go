@@ -118,13 +118,12 @@ func TestDocumentsCloseTheirCodeBlocks(t *testing.T) {
 	}
 }
 
-// TestTheTableOfContentsHasEveryPage exempts the ADRs, which have their own index, and the pages
-// that only redirect the links of released alert rules and packages.
+// TestTheTableOfContentsHasEveryPage exempts the ADRs, which have their own index.
 func TestTheTableOfContentsHasEveryPage(t *testing.T) {
 	documents := readTree(t, ".md")
 	for name := range documents {
 		page, found := strings.CutPrefix(name, "docs/")
-		if found && !slices.Contains([]string{"README.md", "operating.md", "security.md", "guides/replay.md"}, page) && !strings.HasPrefix(page, "design/adr/0") && !strings.Contains(documents["docs/README.md"], "]("+page+")") {
+		if found && page != "README.md" && !strings.HasPrefix(page, "design/adr/0") && !strings.Contains(documents["docs/README.md"], "]("+page+")") {
 			t.Errorf("docs/README.md does not lead to %s", page)
 		}
 	}

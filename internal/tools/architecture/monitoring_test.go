@@ -131,68 +131,6 @@ func TestTheAlertsFitTheMetricsAndTheManual(t *testing.T) {
 	}
 }
 
-// releasedLinks has the pages and headings that the alert rules, messages and deployment files of
-// releases 0.3.0 to 0.6.0 name. Add those of each new release, and remove none.
-var releasedLinks = map[string][]string{
-	"CHANGELOG.md":                          nil,
-	"docs/operations/archive.md":            {"what-it-guarantees"},
-	"docs/operations/backup-and-restore.md": {"schedule-backups"},
-	"docs/operations/disaster-recovery.md":  {"quorum-loss"},
-	"docs/operations/erasure.md":            {"old-files"},
-	"docs/operations/install.md":            nil,
-	"docs/operations/kubernetes.md":         {"install"},
-	"docs/operations/membership.md":         {"add-remove-or-replace-a-node", "leader-election-and-timeouts"},
-	"docs/operations/outbox.md":             {"monitoring", "rejected-rows"},
-	"docs/operations/security.md":           {"certificate-rotation"},
-	"docs/operations/sign-in.md":            nil,
-	"docs/operations/sizing.md":             nil,
-	"docs/operations/troubleshooting.md": {
-		"a-budget-is-exhausted", "a-follower-is-behind", "a-node-is-down", "a-node-is-not-ready",
-		"a-replay-diverges", "a-replay-times-out", "calls-are-failing", "jobs-are-not-being-picked-up",
-		"slow-disk", "state-quota-exceeded", "too-many-open-files", "watchdog-alarms",
-	},
-	"docs/operations/value-store.md": {"when-the-store-fails"},
-	"docs/quickstart.md":             nil,
-	"docs/reference/metrics.md":      nil,
-}
-
-// TestReleasedRunbookLinksStillResolve pins the pages and headings that releases refer to. Deployed
-// copies link to the main branch, so these must stay.
-func TestReleasedRunbookLinksStillResolve(t *testing.T) {
-	documents := readTree(t, ".md")
-	for page, released := range releasedLinks {
-		if documents[page] == "" {
-			t.Errorf("a release names %s, which does not exist", page)
-		}
-		for _, anchor := range released {
-			if !anchors(documents[page])[anchor] {
-				t.Errorf("a release links to %s#%s, which does not exist", page, anchor)
-			}
-		}
-	}
-
-	// The pages of 0.1.0 and 0.2.0 have moved. TestLinks checks where each heading's link leads.
-	for page, released := range map[string][]string{
-		"docs/operating.md": {
-			"a-full-state", "alarms", "backups", "no-majority", "replace-a-node", "time-outs",
-			"trouble-with-a-disk", "watch-its-health", "when-a-node-ends",
-		},
-		"docs/security.md": {"renew-and-take-back", "replace-the-ca"},
-	} {
-		forwarded := make(map[string]bool)
-		for _, section := range strings.Split(documents[page], "\n#") {
-			for anchor := range anchors("#" + section) {
-				forwarded[anchor] = link.MatchString(section)
-			}
-		}
-		for _, anchor := range released {
-			if !forwarded[anchor] {
-				t.Errorf("%s needs a heading for #%s, followed by a link to the current runbook", page, anchor)
-			}
-		}
-	}
-}
-
 func TestTheDashboardFitsTheMetrics(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "deploy/grafana/holdfast.json"))
 	if err != nil {

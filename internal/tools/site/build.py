@@ -20,8 +20,6 @@ from dialect import translate
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 CONTENTS = "docs/README.md"
-# The links of released alert rules lead to these pages, and nothing else does.
-UNLINKED = ["docs/operating.md", "docs/security.md", "docs/guides/replay.md"]
 IMAGES = (".png", ".svg")
 MAX_HIGHLIGHTED = 50_000
 NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n\n"
@@ -134,7 +132,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as temporary:
         project = Path(temporary)
         pages = Pages(project / "pages")
-        for name in ["README.md", CONTENTS, *UNLINKED]:
+        for name in ["README.md", CONTENTS]:
             pages.add(name)
         if pages.broken_links:
             sys.exit("\n".join(pages.broken_links))
