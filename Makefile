@@ -31,7 +31,7 @@ NPM_NAMES_HELD ?=
 RELEASE_ENV ?= CGO_ENABLED=0 GOFLAGS=-buildvcs=auto
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm publish-image publish-chart audit audit-go audit-python audit-npm sdk-python sdk-typescript site check-sdks image ci ci-full ci-release ci-nightly clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm publish-image publish-chart audit audit-go audit-python audit-npm sdk-python sdk-typescript site check-sdks image ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -195,15 +195,6 @@ audit-npm:
 
 ci: ## run the gate that every change must pass
 	.ci/run
-
-ci-full: ## run all checks on current libraries, and against the last two releases
-	.ci/run full
-
-ci-release: ## run the remaining checks: old libraries, earlier releases, and arm64 and Windows
-	.ci/run release
-
-ci-nightly: ## run the simulation with new seeds, and the package in a virtual machine
-	.ci/run nightly
 
 clean: ## remove build output
 	rm -rf bin dist site

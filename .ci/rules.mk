@@ -3,17 +3,20 @@
 stages :=
 selected :=
 
-stage = $(eval $(call stage-rule,$(strip $1),$(strip $2),$(strip $3),$(strip $4)))
+stage = $(foreach name,$4,$(eval $(call stage-rule,$(name),$(strip $1),$(strip $2),$(strip $3))))
+
+# selectors NAME RUN NEEDS are the names that select a stage. sdk selects all that use an SDK.
+selectors = $1 $2 $(basename $1 $2) $(if $(filter gate,$2),full) $(if $(and $2,$(filter copy venv npm,$3)),sdk)
 
 define stage-rule
 stages += $1
 phase.$1 := $2
-runs.$1 := $3
+run.$1 := $3
 needs.$1 := $4
 .PHONY: $1
 $1: $4
 	@.ci/stage $1 $2 $4
-ifneq ($(filter $1 $(basename $1) $3,$(SELECTED)),)
+ifneq ($(filter $(call selectors,$1,$3,$4),$(SELECTED)),)
 selected += $1
 phase-$2: $1
 endif
@@ -29,5 +32,5 @@ print-setup:
 	@echo $(foreach name,$(stages),$(if $(filter setup,$(phase.$(name))),$(name)))
 
 print-table:
-	@printf '%-26s %-7s %-16s %s\n' STAGE PHASE RUNS NEEDS \
-		$(foreach name,$(or $(selected),$(stages)),$(name) $(phase.$(name)) '$(runs.$(name))' '$(needs.$(name))')
+	@printf '%-26s %-7s %-19s %s\n' STAGE PHASE RUN NEEDS \
+		$(foreach name,$(or $(selected),$(stages)),$(name) $(phase.$(name)) '$(run.$(name))' '$(needs.$(name))')

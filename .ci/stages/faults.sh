@@ -25,14 +25,14 @@ stage-faults() {
 	distance) inject --workload mixed --time 25s --nemesis kill,partition --round-trip 160ms --far-node n3 ;;
 	rollback) inject --workload log --time 25s --nemesis old-folder,kill ;;
 	intruder) inject --workload mixed --time 25s --nemesis intruder,kill,partition --tls ;;
-	upgrade | upgrade-format | upgrade-oldest) inject --workload mixed --time 40s --nemesis "$1" ;;
+	upgrade) inject --workload mixed --time 40s --nemesis upgrade ;;
 	jobs)
 		inject --workload jobs --time 25s --nemesis kill,pause,partition,clock \
 			--require lease-renewed,lease-paused,wide-cancel,cleanup-child,stale-spawn,tree-continued,rate-full,reservation,serial-kept,unique-running,merged-repeat,step-waited,step-cut-off,budget-exhausted,budget-raised,once-unknown
 		;;
 	locks)
 		inject --workload locks --time 30s --nemesis kill,pause,partition \
-			--require lease-shared,release-repeated,waiter-paused,wait-canceled,lock-deleted,old-client-turn
+			--require lease-shared,release-repeated,waiter-paused,wait-canceled,lock-deleted,poller-turn
 		;;
 	moved-nodes) inject --workload locks --time 25s --nemesis move,replace ;;
 	conversations)

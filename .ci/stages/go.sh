@@ -1,23 +1,16 @@
 # The Go tests.
 
-# Tests that run the programs of a release cover the last two. older-releases-go covers the others.
-export HOLDFAST_TEST_RELEASES=recent
 # By default, each test binary with the race detector would sleep for a second as it exits.
 export GORACE=atexit_sleep_ms=100
 
 # The tests of these packages use no real clock.
-clockless=(./fsm/... ./api ./jepsen/{simtest,internal/simulate,mutants,check} ./internal/core/cron ./internal/testkit/workflowtest ./internal/tools/{apilist,architecture,openapi})
+clockless=(./fsm/... ./jepsen/{simtest,internal/simulate,mutants,check} ./internal/core/cron ./internal/testkit/workflowtest ./internal/tools/{apilist,architecture,openapi})
 
 # This is the README's command, on a machine that has only Go.
 stage-go-test() { .ci/hide all .ci/test ./...; }
 
-stage-go-quick() { .ci/test ./...; }
-
 # Opens what each release has stored. These tests build no release.
-stage-stored-data() {
-	local stored='TestReleased(Logs|Outbox|Operations|JobsResume|Archives|Folders|Migrations)|AReleasedBackup|Frozen|TestEachRelease'
-	.ci/test -tags=slow "-run=$stored" ./internal/e2e ./fsm ./internal/testkit/release
-}
+stage-stored-data() { .ci/test -tags=slow '-run=^TestStoredData' ./internal/e2e ./fsm ./internal/testkit/release; }
 
 # The gate has these slow tests too, since no quick test would notice a wrong role or a repeated commit.
 stage-go-roles() { .ci/test -tags=slow -run=TestEveryRoleOnEveryCall ./internal/app/node; }
@@ -32,7 +25,8 @@ stage-go-slow() {
 	all=$(go list -tags=slow ./internal/e2e ./work ./internal/app/{cli,console} ./internal/tools/ci ./...)
 	elsewhere=$(go list -tags=slow "${clockless[@]}" ./sdk/scenarios)
 	mapfile -t packages < <(grep -vxF "$elsewhere" <<<"$all")
-	.ci/test -tags=slow "${packages[@]}"
+	# The skipped tests have stages of their own.
+	.ci/test -tags=slow '-skip=^TestStoredData|^TestEveryRoleOnEveryCall$' "${packages[@]}"
 }
 
 # Tests the packages with the most goroutines and locks.
@@ -63,10 +57,10 @@ stage-race-cli() {
 stage-race-fsm() {
 	export GOGC=400
 	.ci/test -race -timeout=4h '-skip=Agrees?With(The)?Model' ./fsm/...
-	.ci/test -race -timeout=4h -tags=slow '-run=TestReleasedLogsCome|TestAPrefixOverManyLines|TestCrashIsolationEnds' ./fsm
+	.ci/test -race -timeout=4h -tags=slow '-run=TestStoredData_LogsReplay|TestAPrefixOverManyLines|TestCrashIsolationEnds' ./fsm
 }
 
-# When a member's address changes, hashicorp/raft 1.7.3 rewrites its ID with an equal one while
+# When a member's address changes, hashicorp/raft rewrites its ID with an equal one while
 # updateLastAppended reads that without a lock. So this test is repeated while that is its only race.
 stage-race-new-addresses() {
 	local tries_left known log=$scratch/addresses.log

@@ -147,10 +147,6 @@ stage-systemd() {
 	local workload
 	need_programs debootstrap:debootstrap qemu-system-x86_64:qemu-system-x86 debugfs:e2fsprogs ip:iproute2 systemctl:systemd
 	retry go mod download -modfile=tools/nfpm.mod
-	# The workload locks builds the client of 0.6.0, and cannot download its modules from the namespace below.
-	mkdir "$scratch/old-client"
-	git archive bb23d84a go.mod go.sum | tar --extract --directory "$scratch/old-client"
-	retry go mod download -C "$scratch/old-client"
 	deploy/check-systemd "$scratch/image"
 	export -f inject
 	for workload in mixed locks; do

@@ -20,7 +20,7 @@ set_sdk_environment() {
 	local variable
 	# Keep the caller's own cluster and credentials out of the tests.
 	for variable in "${!HOLDFAST_@}"; do
-		[[ $variable =~ ^HOLDFAST_TEST_(STRICT|RELEASES)$ ]] || unset "$variable"
+		[ "$variable" = HOLDFAST_TEST_STRICT ] || unset "$variable"
 	done
 	# Tests start hundreds of Python workers, each of which would compile its libraries again.
 	unset PYTHONDONTWRITEBYTECODE
@@ -43,12 +43,7 @@ use_sdk_workers() {
 }
 
 # Compares the SDKs' exported names and signatures with the lists in api/.
-stage-api() { api_tests ./internal/tools/apilist -run TestWhatIsReleasedStays; }
-
-# Generates the lists again from the source of each release.
-stage-api-origin() { api_tests ./api -run TestTheLists; }
-
-api_tests() { NODE_PATH=$copy/sdk/typescript/node_modules go test -count=1 -timeout=50m -tags slow "$@" -sdk; }
+stage-api() { NODE_PATH=$copy/sdk/typescript/node_modules go test -count=1 -timeout=50m -tags slow ./internal/tools/apilist -run TestTheListsAreUpToDate -sdk; }
 
 # Builds the manual's site.
 stage-site() {
@@ -78,28 +73,3 @@ scenario_tests() (
 	use_sdk_workers
 	TMPDIR=$scratch/tmp go test -count=1 -timeout=50m -tags slow ./sdk/scenarios "$@"
 )
-
-# These run the releases' own tests against today's SDKs.
-stage-released-python() {
-	enter_copy
-	if [ "$1" = 1 ]; then "$scratch/venv/bin/pytest" -q -rfEs -p no:cacheprovider sdk/released; fi
-	released_tests python --releases recent --shard "$1/2"
-}
-
-stage-released-typescript() { released_tests typescript --releases recent; }
-
-stage-older-releases-python() { released_tests python --releases older; }
-
-stage-older-releases-typescript() { released_tests typescript --releases older; }
-
-released_tests() {
-	enter_copy
-	"$scratch/venv/bin/python" sdk/released/run.py --repository "$checkout" "$@"
-}
-
-stage-older-releases-go() {
-	export HOLDFAST_TEST_RELEASES=older
-	.ci/test -tags=slow "-run=$released_programs" ./internal/e2e ./api
-	api_tests ./api -run "$released_programs"
-	scenario_tests -run "$released_programs"
-}

@@ -12,7 +12,7 @@ stage-gofmt() {
 # Compares the API lists, the OpenAPI document, generated code and the manual with their sources,
 # and checks the rules of the architecture.
 stage-generated() {
-	.ci/test -tags=slow '-run=TestWhatIsReleasedStays|TestTheDocumentIsUpToDate' ./internal/tools/{apilist,openapi}
+	.ci/test -tags=slow '-run=TestTheListsAreUpToDate|TestTheDocumentIsUpToDate' ./internal/tools/{apilist,openapi}
 	# go-clockless runs the skipped tests, which take long or need Helm.
 	.ci/test -tags=slow '-skip=TestChart|AlertsOfEachOutage|DashboardIsGreen|ForEverySystem' \
 		./internal/tools/{architecture,errordoc,excerpts,generate,jobcodes,tzdata} ./jepsen/internal/evidence
@@ -24,19 +24,18 @@ buf() {
 }
 
 stage-protos() {
-	local released
+	local previous
 	buf lint
 	buf generate --output "$scratch/protos"
 	diff -r --exclude=holdfast transport/pb "$scratch/protos/transport/pb" || {
 		echo "transport/pb is out of date: run 'make generate' and commit" >&2
 		return 1
 	}
-	for released in api/*/protos.binpb; do
-		buf breaking --against "$released" || {
-			echo "the change in transport/pb breaks released clients: docs/reference/compatibility.md explains how to make it compatible" >&2
-			return 1
-		}
-	done
+	previous=$(grep -m1 -oP '^## [\d.]+ \(\K\w+' CHANGELOG.md)
+	buf breaking --against ".git#ref=$previous" || {
+		echo "the change in transport/pb breaks released clients: docs/design/api-changes.md explains how to make it compatible" >&2
+		return 1
+	}
 }
 
 # Commands that analyze the same dependencies take turns, so that the second finds them in the cache.

@@ -1,9 +1,7 @@
 # The stages of the TypeScript SDK.
 
 bun=bun@1.5.0
-deno=deno@2.9.6
-# The timers of this version are numbers.
-oldest_deno=deno@2.5.7
+deno=deno@2.9.11
 
 # With this variable, every start of Node.js parses all root certificates, which takes three times
 # as long as the start itself. Only downloads need them.
@@ -31,7 +29,7 @@ stage-typescript-lint() {
 	npm run --silent lint
 	cd ../..
 	PATH=$PWD/sdk/typescript/node_modules/.bin:$PATH
-	prettier --check --config sdk/typescript/.prettierrc.json bench/sdks jepsen/sdkload/programs sdk/released '!**/*.md'
+	prettier --check --config sdk/typescript/.prettierrc.json bench/sdks jepsen/sdkload/programs '!**/*.md'
 	npm run --prefix bench/peers --silent lint
 	tsc -p sdk/server/npm
 	prettier --check --config sdk/typescript/.prettierrc.json sdk/server/npm
@@ -43,9 +41,12 @@ stage-typescript-lint() {
 	done
 }
 
-stage-typescript() { typescript_tests ! -name 'workflow-*'; }
-
-stage-typescript-workflows() { typescript_tests -name 'workflow-*'; }
+stage-typescript() {
+	case $1 in
+	workflows) typescript_tests -name 'workflow-*' ;;
+	*) typescript_tests ! -name 'workflow-*' ;;
+	esac
+}
 
 # typescript_tests CONDITION... runs the files that meet these conditions of find.
 typescript_tests() {
@@ -72,15 +73,9 @@ stage-runtimes() {
 	cd sdk/typescript
 	install_runtimes "$bun" "$deno"
 	node build/test/smoke.js "$runtimes/$bun/node_modules/.bin/bun"
-	deno_smoke_test "$deno"
+	# Deno's script in .bin would not pass SIGTERM on.
+	node build/test/smoke.js "$runtimes/$deno/node_modules/deno/deno" run -A
 	exchange_journals
-}
-
-stage-runtimes-oldest() {
-	enter_copy
-	cd sdk/typescript
-	install_runtimes "$oldest_deno"
-	deno_smoke_test "$oldest_deno"
 }
 
 # install_runtimes PACKAGE... installs each into a subdirectory of $runtimes.
@@ -90,9 +85,6 @@ install_runtimes() {
 	for package; do retry npm install --prefix "$runtimes/$package" "$package" >/dev/null; done
 	without_certificates
 }
-
-# Deno's script in .bin would not pass SIGTERM on.
-deno_smoke_test() { node build/test/smoke.js "$runtimes/$1/node_modules/deno/deno" run -A; }
 
 # exchange_journals records workflows on Node.js, Bun and Deno, and replays them on all.
 exchange_journals() {

@@ -1,4 +1,4 @@
-# Runs the gate and the quick tests on macOS for each change, and every check at night and for a release.
+# Runs the gate and the quick tests on macOS for each change, every check at night, and most of them for a release.
 # At night, it also scans the dependencies for known vulnerabilities.
 # Keep logic out of this file: only GitHub can run it.
 name: CI
@@ -12,7 +12,7 @@ on:
   workflow_call:
     inputs:
       full:
-        description: Run every check instead of the gate
+        description: Run the checks of a release instead of the gate
         type: boolean
         default: false
 
@@ -30,7 +30,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: ${{ fromJSON(github.event_name == 'schedule' && '["ci-full", "ci-release", "ci-nightly"]' || inputs.full && '["ci-full", "ci-release"]' || '["ci"]') }}
+        # A release leaves out the campaigns with new seeds, and the virtual machine.
+        run: >-
+          ${{ fromJSON(
+            github.event_name == 'schedule' && '["full", "release", "nightly.race", "nightly.faults", "nightly.sdks", "nightly.simulation", "nightly.consensus", "nightly.systemd"]'
+            || inputs.full && '["full", "release", "nightly.race", "nightly.faults", "nightly.sdks"]'
+            || '["gate"]') }}
     # .ci/run needs root on Debian, and its tests create namespaces and FUSE mounts.
     container:
       image: golang:1.27-bookworm
@@ -38,7 +43,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          fetch-depth: 0 # the compatibility tests build the released versions
+          fetch-depth: 0 # the upgrade tests build the previous release
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -61,18 +66,18 @@ jobs:
             ~/.cache/staticcheck
             ~/.cache/uv
             ~/.npm
-          key: ${{ matrix.target }}/${{ steps.go.outputs.version }}/${{ hashFiles('**/*.sum', '**/package-lock.json', '**/pyproject.toml', '.ci/**') }}
-          restore-keys: ${{ matrix.target }}/${{ steps.go.outputs.version }}/
-      - run: make ${{ matrix.target }}
+          key: ${{ matrix.run }}/${{ steps.go.outputs.version }}/${{ hashFiles('**/*.sum', '**/package-lock.json', '**/pyproject.toml', '.ci/**') }}
+          restore-keys: ${{ matrix.run }}/${{ steps.go.outputs.version }}/
+      - run: .ci/run ${{ matrix.run }}
       - name: Logs of all stages
         if: always()
         run: tail -n +1 .git/ci/*.log
       # Another kind of CPU may not repeat a seed.
       - name: Reports of the failed simulations
-        if: failure() && matrix.target == 'ci-nightly'
+        if: failure() && contains(fromJSON('["nightly.simulation", "nightly.consensus"]'), matrix.run)
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: failed-simulations
+          name: failed-${{ matrix.run }}
           path: /tmp/holdfast-jepsen-*/seed-*
 
   # The README's test command, on a machine that has only Go.
@@ -86,6 +91,7 @@ jobs:
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.27"
+          check-latest: true
           cache: false
       - run: go test ./...
 

@@ -17,13 +17,13 @@ import (
 
 const smallTable = `
 include .ci/rules.mk
-$(call stage, tool,   setup)
-$(call stage, part.1, shared, gate full, tool)
-$(call stage, lint,   static, gate full)
-$(call stage, old,    idle,   release)
-$(call stage, hang,   alone)
-$(call stage, part.2, alone,  full,      tool)
-$(call stage, last,   alone,  gate full)
+$(call stage, setup,  ,            ,     tool)
+$(call stage, shared, gate,        tool, part.1)
+$(call stage, static, gate,        ,     lint)
+$(call stage, idle,   nightly.one, ,     old)
+$(call stage, alone,  ,            ,     hang)
+$(call stage, alone,  full,        tool, part.2)
+$(call stage, alone,  gate,        ,     last)
 `
 
 // Each of these stages records that it ran, and the one named in STAGE also runs the command DO.
@@ -57,10 +57,10 @@ func TestRun(t *testing.T) {
 		"ends as go test does":  {{ran: gate, prints: `\nlast +passed +\d+ s\n\nok  \tpkg\t1s\n$`}},
 		"one stage":             {{args: "part.2", ran: "tool part.2"}},
 		"all parts of a stage":  {{args: "part", ran: "tool part.1 part.2"}},
-		"failure in idle time":  {{args: "release", env: failing("old"), code: 1, ran: "old"}},
+		"failure in idle time":  {{args: "nightly", env: failing("old"), code: 1, ran: "old"}},
 		"unknown name":          {{args: "lint fast", code: 2, prints: "no run or stage named fast"}},
 		"unknown flag":          {{args: "--fast", code: 2, prints: "usage:"}},
-		"list":                  {{args: "--list release", prints: `NEEDS\nold +idle +release +\n$`}},
+		"list":                  {{args: "--list nightly.one", prints: `NEEDS\nold +idle +nightly.one +\n$`}},
 		"flags of another make": {{env: []string{"MAKEFLAGS=n"}, ran: gate}},
 		"hang": {
 			{args: "hang", env: []string{"CI_STAGE_LIMIT=0.1"}, code: 1, prints: `hang +TIMEOUT`},

@@ -55,13 +55,13 @@ func TestStages(t *testing.T) {
 		fails  bool
 		prints string // in the output or in a log
 	}{
-		"is strict":                 {stage: "quick", prints: "strict=1"},
+		"is strict":                 {stage: "go-roles", prints: "strict=1"},
 		"hides optional programs":   {stage: "go-test", prints: "hidden: postgres\nstrict=\n"},
-		"flaky test":                {stage: "quick", env: []string{goTest, "EXITS=1"}, prints: "FLAKY: go test -count=1 -timeout=50m -run='^(TestOne)$' pkg\n"},
-		"failing test":              {stage: "quick", env: []string{goTest, "EXITS=1 1"}, fails: true, prints: "FAILED AGAIN: go test"},
-		"data race":                 {stage: "quick", env: []string{goTest, "EXITS=66"}, fails: true, prints: "go-quick: FAILED"},
+		"flaky test":                {stage: "go-test", env: []string{goTest, "EXITS=1"}, fails: true, prints: "FLAKY: go test -count=1 -timeout=50m -run='^(TestOne)$' pkg\n"},
+		"failing test":              {stage: "go-test", env: []string{goTest, "EXITS=1 1"}, fails: true, prints: "FAILED AGAIN: go test"},
+		"data race":                 {stage: "go-test", env: []string{goTest, "EXITS=66"}, fails: true, prints: "go-test: FAILED"},
 		"unknown race with raft":    {stage: "race-new-addresses", env: []string{goTest, "EXITS=66"}, fails: true, prints: "DATA RACE"},
-		"linter fails":              {stage: "quick", env: []string{"FAIL=go vet *", "EXITS=1"}, fails: true, prints: "FAILED: go-vet\n"},
+		"linter fails":              {stage: "go-vet", env: []string{"FAIL=go vet *", "EXITS=1"}, fails: true, prints: "FAILED: go-vet\n"},
 		"vets the rest":             {stage: "go-vet-rest"},
 		"fails to vet without slow": {stage: "go-vet-rest", env: []string{"FAIL=go vet differs", "EXITS=1"}, fails: true},
 		"benchmarks fail to vet":    {stage: "go-vet-rest", env: []string{"FAIL=go vet -C bench *", "EXITS=1"}, fails: true},
@@ -99,13 +99,21 @@ func TestStages(t *testing.T) {
 
 // A function without a row, or a row with a misspelled run, would be a check that never runs.
 func TestStages_MatchTheTable(t *testing.T) {
-	validRow := regexp.MustCompile(`^(setup|(static|shared|idle|paired|alone),(gate|quick|release|nightly|(gate )?full( sdk| quick)?))(,|$)`)
-	rows := regexp.MustCompile(`(?m)^\$\(call stage, ([^.,]+)\S* +(.*)\)$`)
+	validRun := regexp.MustCompile(`^(setup,|(static|shared|idle|paired|alone),(gate|full|release|nightly\.[a-z]+))$`)
+	rows := regexp.MustCompile(`(?m)^\$\(call stage, (\w+), +([^,]*), +[^,]*, +(.*)\)$`)
+	workflow := readAll(t, checkout, ".github/workflows/ci.yml")
 	var declared, defined []string
 	for _, row := range rows.FindAllStringSubmatch(readAll(t, checkout, ".ci/stages.mk"), -1) {
-		declared = append(declared, row[1])
-		if !validRow.MatchString(regexp.MustCompile(`, +`).ReplaceAllString(row[2], ",")) {
-			t.Errorf("unknown phase or combination of runs: %s", row[0])
+		phase, run, names := row[1], row[2], row[3]
+		for name := range strings.FieldsSeq(names) {
+			function, _, _ := strings.Cut(name, ".")
+			declared = append(declared, function)
+		}
+		if !validRun.MatchString(phase + "," + run) {
+			t.Errorf("unknown phase or run: %s", row[0])
+		}
+		if run != "" && !strings.Contains(workflow, `"`+run+`"`) {
+			t.Errorf("the workflow has no job for the run %s", run)
 		}
 	}
 	functions := regexp.MustCompile(`(?m)^stage-(\S+)\(\)`)
@@ -155,7 +163,7 @@ func run(t *testing.T, script, absent string, args, env []string) (string, error
 		write(t, filepath.Join(dir, name), fake)
 	}
 	must(t, os.CopyFS(filepath.Join(dir, ".ci"), os.DirFS(filepath.Join(checkout, ".ci"))))
-	copyFromCheckout(t, dir, script)
+	copyFromCheckout(t, dir, script, "CHANGELOG.md")
 	command := exec.Command(filepath.Join(dir, script), args...)
 	command.Env = append([]string{"PATH=" + bin, "HOME=" + dir, "TMPDIR=" + dir}, env...)
 	output, err := command.CombinedOutput()
