@@ -81,10 +81,10 @@ func (l ReleasedLog) replay(from int) error {
 	return m.CheckConsistency()
 }
 
-// TestReleasedLogsComeToTheSameStates replays each log from its beginning, and from
+// TestStoredData_LogsReplayToTheSameStates replays each log from its beginning, and from
 // each snapshot on.
 // Covers G11.
-func TestReleasedLogsComeToTheSameStates(t *testing.T) {
+func TestStoredData_LogsReplayToTheSameStates(t *testing.T) {
 	slowtest.Mark(t)
 	for _, r := range releases.All() {
 		t.Run(r.Name(), func(t *testing.T) {
@@ -107,8 +107,8 @@ func TestReleasedLogsComeToTheSameStates(t *testing.T) {
 	}
 }
 
-// TestReleasedLogsHaveEveryKindAndField: what is missing in them is not tested.
-func TestReleasedLogsHaveEveryKindAndField(t *testing.T) {
+// TestStoredData_LogsHaveEveryKindAndField: what is missing in them is not tested.
+func TestStoredData_LogsHaveEveryKindAndField(t *testing.T) {
 	for _, r := range releases.All() {
 		t.Run(r.Name(), func(t *testing.T) { checkEveryKindAndField(t, r) })
 	}
@@ -143,9 +143,9 @@ func checkEveryKindAndField(t *testing.T, r releases.Release) {
 	}
 }
 
-// TestGoldenFilesOfReleasedFormatsAreFrozen compares the files with those in each release's commit.
+// TestStoredData_GoldenFilesAreFrozen compares the files with those in each release's commit.
 // The other golden tests would pass if the encoding and its files were changed together.
-func TestGoldenFilesOfReleasedFormatsAreFrozen(t *testing.T) {
+func TestStoredData_GoldenFilesAreFrozen(t *testing.T) {
 	for _, r := range releases.All() {
 		t.Run(r.Name(), func(t *testing.T) {
 			source := releasetest.Checkout(t, r)

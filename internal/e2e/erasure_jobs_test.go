@@ -218,3 +218,5 @@ func (s *erasureSite) awaitListed(count int, filters ...string) {
 		return nil
 	})
 }
+
+func echo(_ context.Context, _ *work.Run, in string) (string, error) { return in, nil }

@@ -74,6 +74,10 @@ func claimOne(ctx context.Context, c *client.Client, kind string) (claimed regis
 	return all[0], nil
 }
 
+// unusedAddress places recorded nodes on a loopback address that no other test uses, because a node
+// that starts on their data first looks for its peers there.
+func unusedAddress(string) (ip string, enter []string, err error) { return "127.9.8.7", nil, nil }
+
 // TestRecordARelease kills three nodes under load and packs what they leave.
 func TestRecordARelease(t *testing.T) {
 	if *newRelease == "" {
@@ -82,9 +86,8 @@ func TestRecordARelease(t *testing.T) {
 	dir := t.TempDir()
 	cluster, err := localcluster.NewCluster(localcluster.Options{
 		Binary: binary, Dir: dir, TLS: true,
-		Args: append([]string{"--snapshot-entries", "150", "--snapshot-interval", "100ms", "--trailing-logs", "50"}, nodetest.FastFlags...),
-		// Nodes that start with these folders look here first, where nobody else listens.
-		Place: func(string) (ip string, enter []string, err error) { return "127.9.8.7", nil, nil },
+		Args:  append([]string{"--snapshot-entries", "150", "--snapshot-interval", "100ms", "--trailing-logs", "50"}, nodetest.FastFlags...),
+		Place: unusedAddress,
 	})
 	if err != nil {
 		t.Fatal(err)

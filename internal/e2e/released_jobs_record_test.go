@@ -56,7 +56,7 @@ func dumpPostgres(t *testing.T, url, file string) {
 
 // startRecordedNode starts a node of a release in dir. It takes snapshots often.
 func startRecordedNode(t *testing.T, r release.Release, dir string) (*localcluster.Cluster, oneNode) {
-	_, released := compileRelease(t, r)
+	_, released := buildRelease(t, r)
 	cluster, err := localcluster.NewCluster(localcluster.Options{
 		Binary: released, Dir: dir, Nodes: 1,
 		Args: append([]string{"--snapshot-entries", "20", "--snapshot-interval", "100ms"}, nodetest.FastFlags...),
@@ -81,8 +81,8 @@ func noteKill(t *testing.T, cluster *localcluster.Cluster, dir string) {
 // recordJobs leaves what checkReleasedJobs and checkReleasedArchive look for.
 func recordJobs(t *testing.T, r release.Release, dir, database string) {
 	ctx := t.Context()
-	source, released := compileRelease(t, r)
-	worker := buildWorker(t, source, "jobs/main.go")
+	source, released := buildRelease(t, r)
+	worker := buildWorker(t, source, "jobs")
 	cluster, n := startRecordedNode(t, r, dir)
 	c := n.Client
 
@@ -100,12 +100,7 @@ func recordJobs(t *testing.T, r release.Release, dir, database string) {
 	archiver := startArchiverOf(t, released, cluster.Addrs(), "--to", database, "--linger", "0")
 	n.must(t, released, "retention", "set", "--kind", "order", "--completed", "archived")
 	awaitEmptyBacklog(t, c)
-	nodetest.Eventually(t, "only the archive has order-17", func() error {
-		if _, err := c.GetProcess(ctx, "order-17"); !errors.Is(err, registry.ErrNotFound) {
-			return fmt.Errorf("reading it: %v", err)
-		}
-		return nil
-	})
+	awaitDeletion(t, c, "order-17")
 	noError(t, archiver.Process.Signal(syscall.SIGTERM))
 	noError(t, archiver.Wait())
 

@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"archive/zip"
 	"context"
 	"database/sql"
 	"errors"
@@ -20,7 +19,6 @@ import (
 
 	_ "modernc.org/sqlite" // the driver "sqlite"
 
-	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -31,45 +29,44 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// releasedNode is a node of this version on a copy of what recordJobs or recordOutbox has left.
+// releasedNode is a node of this version on a copy of a release's data directory.
 type releasedNode struct {
 	oneNode
+	// dir has the other files of the fixture.
 	dir    string
 	killed time.Time
 }
 
-func startReleasedNode(t *testing.T, fixture, database string) releasedNode {
+// startReleasedNode starts a node on a directory of a fixture, which has n1 and killedFile. The node's
+// clock resumes the given time after the kill.
+func startReleasedNode(t *testing.T, fixture, subdir string, downtime time.Duration, flags ...string) releasedNode {
 	t.Helper()
 	paralleltest.Await(t)
-	files, err := zip.OpenReader(filepath.Join(releasedFolder, fixture))
-	noError(t, err)
-	defer files.Close()
 	dir := t.TempDir()
-	copyFolder(t, dir, files, database)
+	copyFolder(t, dir, openFixture(t, fixture), subdir)
 	ms, err := strconv.ParseInt(readText(t, dir, killedFile), 10, 64)
 	noError(t, err)
 	killed := time.UnixMilli(ms)
 	cluster, err := localcluster.NewCluster(localcluster.Options{
-		Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags,
-		Env:    func(string) []string { return []string{"HOLDFAST_TEST_WALL_OFFSET=" + time.Until(killed).String()} },
+		Dir: t.TempDir(), Nodes: 1, Args: slices.Concat(nodetest.FastFlags, flags),
+		Env:    clockFrom(killed.Add(downtime)),
 		Volume: func(id, to string) error { return os.CopyFS(to, os.DirFS(filepath.Join(dir, id))) },
 	})
 	noError(t, err)
 	t.Cleanup(func() { cluster.Close() })
-	noError(t, errors.Join(cluster.Start(), cluster.AwaitReady(t.Context())))
+	startNodes(t, binary, cluster.Node(0))
 	awaitFormat(t, cluster, fsm.NewestFormat)
-	c, err := client.Dial(cluster.Addrs())
-	noError(t, err)
-	t.Cleanup(func() { c.Close() })
-	return releasedNode{oneNode{c, cluster.Addrs()[0]}, dir, killed}
+	return releasedNode{oneNode{dialNodes(t, cluster, cluster.Nodes()), cluster.Addrs()[0]}, dir, killed}
 }
 
-// TestReleasedJobsResume covers large values, trees, streams and keys.
-func TestReleasedJobsResume(t *testing.T) {
+// TestStoredData_JobsResume covers large values, trees, streams and keys.
+func TestStoredData_JobsResume(t *testing.T) {
+	t.Parallel()
+	worker := buildWorker(t, ".", "jobs")
 	for _, r := range release.Since(3) {
-		t.Run(r.Name(), func(t *testing.T) {
-			worker := buildWorker(t, ".", "jobs/main.go")
-			checkReleasedJobs(t, startReleasedNode(t, r.Name()+".jobs.zip", "sqlite").oneNode, worker)
+		t.Run(r.Version, func(t *testing.T) {
+			t.Parallel()
+			checkReleasedJobs(t, startReleasedNode(t, r.Name()+".jobs.zip", "sqlite", 0).oneNode, worker)
 		})
 	}
 }
@@ -110,19 +107,22 @@ func checkReleasedJobs(t *testing.T, n oneNode, worker string) {
 	}
 }
 
-// TestReleasedArchivesAreContinued runs this version's archiver on the databases of each release.
-func TestReleasedArchivesAreContinued(t *testing.T) {
+// TestStoredData_ArchivesAreContinued runs this version's archiver on the databases of each release.
+func TestStoredData_ArchivesAreContinued(t *testing.T) {
+	t.Parallel()
 	for _, r := range release.Since(3) {
-		t.Run(r.Name()+"/sqlite", func(t *testing.T) {
-			n := startReleasedNode(t, r.Name()+".jobs.zip", "sqlite")
+		t.Run(r.Version+"/sqlite", func(t *testing.T) {
+			t.Parallel()
+			n := startReleasedNode(t, r.Name()+".jobs.zip", "sqlite", 0)
 			file := filepath.Join(n.dir, sqliteFile)
 			db, err := sql.Open("sqlite", file+"?_pragma=busy_timeout(10000)")
 			noError(t, err)
 			defer db.Close()
 			checkReleasedArchive(t, n, db, "sqlite:"+file)
 		})
-		t.Run(r.Name()+"/postgres", func(t *testing.T) {
-			n := startReleasedNode(t, r.Name()+".jobs.zip", "postgres")
+		t.Run(r.Version+"/postgres", func(t *testing.T) {
+			t.Parallel()
+			n := startReleasedNode(t, r.Name()+".jobs.zip", "postgres", 0)
 			server := pgtest.Start(t, "fsync=off")
 			url := loadDump(t, server, readText(t, n.dir, dumpFile))
 			checkReleasedArchive(t, n, server.Open(url), url)
@@ -236,8 +236,8 @@ func queryRows(t *testing.T, db *sql.DB, query string) (rows []string) {
 	return rows
 }
 
-// TestReleasedMigrationsAreFrozen: a database that has run a migration would not get a change to it.
-func TestReleasedMigrationsAreFrozen(t *testing.T) {
+// TestStoredData_MigrationsAreFrozen: a database that has run a migration would not get a change to it.
+func TestStoredData_MigrationsAreFrozen(t *testing.T) {
 	const dir = "internal/app/archive/migrations"
 	source := filepath.Join(releasetest.Checkout(t, release.Newest()), dir)
 	names, err := fs.Glob(os.DirFS(source), "*.sql")

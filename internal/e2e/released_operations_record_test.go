@@ -26,7 +26,8 @@ import (
 )
 
 // A release's COMMIT.operations.zip has the same locks, people and retention rules twice: once only
-// in the log, and once in a snapshot. Each of these directories holds the data directory n1 and toldFile.
+// in the log, and once in a snapshot. Each of these directories holds toldFile, the data directory n1
+// and, from format 7, that of the standby n2.
 const (
 	inLog      = "log"
 	inSnapshot = "snapshot"
@@ -43,22 +44,29 @@ type toldOperations struct {
 // built from the release's commit, and packs what they leave.
 func TestRecordTheOperationsOfARelease(t *testing.T) {
 	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
-	source, _ := compileRelease(t, r)
-	locker := buildWorker(t, source, "locks/main.go")
+	source, _ := buildRelease(t, r)
+	locker := buildWorker(t, source, "locks")
 	recordOperations(t, r, locker, dir, inLog)
 	recordOperations(t, r, locker, dir, inSnapshot)
 	pack(t, dir, r.Name()+".operations.zip")
 }
 
-// recordOperations leaves what TestReleasedOperationsStayInEffect looks for.
+// recordOperations leaves what TestStoredData_OperationsStayInEffect looks for.
 func recordOperations(t *testing.T, r release.Release, locker, root, place string) {
 	ctx, dir := t.Context(), filepath.Join(root, place)
-	_, released := compileRelease(t, r)
-	n := startSignInNode(t, localcluster.Options{Binary: released, Dir: dir}, r.Format)
+	_, released := buildRelease(t, r)
+	n := startSignInNode(t, localcluster.Options{Binary: released, Dir: dir, Place: unusedAddress})
+	awaitFormat(t, n.cluster, r.Format)
 	holdfast := func(command string) { n.run(t, released, strings.Fields(command)...) }
 
 	var known toldOperations
-	noError(t, json.Unmarshal(n.run(t, locker), &known.Leases))
+	lock := func(names ...string) { noError(t, json.Unmarshal(n.run(t, locker, names...), &known.Leases)) }
+
+	lock("held", "released", "temporary-held", "temporary-released-early", "semaphore", "semaphore")
+	standby, err := n.cluster.Join()
+	noError(t, err)
+	addStandby(t, n.operator, standby)
+	awaitDeletion(t, n.operator, "temporary-released-early")
 
 	for _, person := range []string{"admitted", "blocked", "revoked"} {
 		noError(t, n.signIn(t, n.idToken(person, time.Now())))
@@ -78,20 +86,47 @@ func recordOperations(t *testing.T, r release.Release, locker, root, place strin
 		noError(t, err)
 	}
 
+	lock("temporary-released")
+	awaitSameState(t, n.cluster)
 	if place == inSnapshot {
-		noError(t, n.operator.TakeSnapshot(ctx))
+		for _, node := range n.cluster.Nodes() {
+			noError(t, dialNodes(t, n.cluster, []*localcluster.Node{node}).TakeSnapshot(ctx))
+		}
 	}
-	noError(t, n.cluster.Node(0).Kill())
+	if _, err := n.operator.GetProcess(ctx, "temporary-released"); err != nil {
+		t.Fatalf("the free temporary lock was deleted before the kill: %v", err)
+	}
+	for _, node := range n.cluster.Nodes() {
+		noError(t, node.Kill())
+		noError(t, os.Remove(node.LogPath()))
+		taken, err := filepath.Glob(filepath.Join(node.DataDir, "snapshots", "*", "state.bin"))
+		if err != nil || (len(taken) > 0) != (place == inSnapshot) {
+			t.Fatalf("%s in the directory %s has the snapshots %q: %v", node.ID, place, taken, err)
+		}
+	}
 	known.Killed = time.Now()
-	taken, err := filepath.Glob(filepath.Join(dir, "n1", "snapshots", "*", "state.bin"))
-	if err != nil || (len(taken) > 0) != (place == inSnapshot) {
-		t.Fatalf("the directory %s has the snapshots %q: %v", place, taken, err)
-	}
 	text, err := json.MarshalIndent(known, "", "  ")
 	noError(t, err)
 	noError(t, os.WriteFile(filepath.Join(dir, toldFile), text, 0o600))
-	noError(t, os.Remove(n.cluster.Node(0).LogPath()))
 	noError(t, os.RemoveAll(filepath.Join(dir, "certs")))
+}
+
+// addStandby also updates the address of a node that is a standby already.
+func addStandby(t *testing.T, operator *client.Client, standby *localcluster.Node) {
+	t.Helper()
+	nodetest.Eventually(t, standby.ID+" is a standby", func() error {
+		return operator.AddStandby(t.Context(), standby.ID, standby.Addr)
+	})
+}
+
+func awaitDeletion(t *testing.T, c *client.Client, id string) {
+	t.Helper()
+	nodetest.Eventually(t, id+" is deleted", func() error {
+		if _, err := c.GetProcess(t.Context(), id); !errors.Is(err, registry.ErrNotFound) {
+			return fmt.Errorf("reading it: %v", err)
+		}
+		return nil
+	})
 }
 
 // signInNode is a cluster of one node with TLS. It admits the people of an issuer with the alias corp.
@@ -111,7 +146,7 @@ const issuersFile = `issuers:
       - {group: staff, role: observer}
 `
 
-func startSignInNode(t *testing.T, options localcluster.Options, format uint32) signInNode {
+func startSignInNode(t *testing.T, options localcluster.Options) signInNode {
 	t.Helper()
 	issuer, dir := issuertest.Start(t), t.TempDir()
 	config, caFile := filepath.Join(dir, "oidc.yaml"), filepath.Join(dir, "ca.pem")
@@ -125,7 +160,6 @@ func startSignInNode(t *testing.T, options localcluster.Options, format uint32) 
 	noError(t, err)
 	t.Cleanup(func() { cluster.Close() })
 	noError(t, errors.Join(cluster.Start(), cluster.AwaitReady(t.Context())))
-	awaitFormat(t, cluster, format)
 
 	credentials, err := cluster.Certificate("operator", certs.RoleOperator, certs.DefaultLife)
 	noError(t, err)

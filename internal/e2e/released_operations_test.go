@@ -3,15 +3,14 @@
 package e2e_test
 
 import (
-	"archive/zip"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
-	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,15 +27,25 @@ import (
 // size, but neither the TTL of a lock nor that of a person's stored token.
 const downtime = 2 * time.Minute
 
-// TestReleasedOperationsStayInEffect starts this version's node on the locks, the people and the
-// retention rules that each release has left.
-func TestReleasedOperationsStayInEffect(t *testing.T) {
+// TestStoredData_OperationsStayInEffect starts this version's node on the locks, the people, the
+// standby and the retention rules that each release has left.
+func TestStoredData_OperationsStayInEffect(t *testing.T) {
+	t.Parallel()
 	for _, r := range release.Since(6) {
 		for _, place := range []string{inLog, inSnapshot} {
-			t.Run(r.Name()+"/"+place, func(t *testing.T) {
+			t.Run(r.Version+"/"+place, func(t *testing.T) {
+				t.Parallel()
 				n, known := openOperations(t, r, place)
+				if r.Format >= 7 {
+					checkReleasedStandby(t, n) // first, because a newer format waits for every member
+				}
+				awaitFormat(t, n.cluster, fsm.NewestFormat)
 				t.Run("people", func(t *testing.T) { checkReleasedPeople(t, n, known) })
 				t.Run("locks", func(t *testing.T) { checkReleasedLocks(t, n.operator, known.Leases) })
+				if r.Format >= 7 {
+					t.Run("semaphore", func(t *testing.T) { checkReleasedSemaphore(t, n.operator, known.Leases) })
+					t.Run("temporary locks", func(t *testing.T) { checkReleasedTemporaryLocks(t, n.operator, known.Leases) })
+				}
 				t.Run("retention by size", func(t *testing.T) { checkReleasedRetention(t, n) })
 			})
 		}
@@ -45,18 +54,15 @@ func TestReleasedOperationsStayInEffect(t *testing.T) {
 
 func openOperations(t *testing.T, r release.Release, place string) (n signInNode, known toldOperations) {
 	paralleltest.Await(t)
-	files, err := zip.OpenReader(filepath.Join(releasedFolder, r.Name()+".operations.zip"))
-	noError(t, err)
-	defer files.Close()
+	files := openFixture(t, r.Name()+".operations.zip")
 	text, err := fs.ReadFile(files, path.Join(place, toldFile))
 	noError(t, err)
 	noError(t, json.Unmarshal(text, &known))
-	offset := time.Until(known.Killed.Add(downtime))
 	return startSignInNode(t, localcluster.Options{
 		Binary: binary, Dir: t.TempDir(),
-		Env:    func(string) []string { return []string{"HOLDFAST_TEST_WALL_OFFSET=" + offset.String()} },
+		Env:    clockFrom(known.Killed.Add(downtime)),
 		Volume: func(id, dir string) error { copyFolder(t, dir, files, path.Join(place, id)); return nil },
-	}, fsm.NewestFormat), known
+	}), known
 }
 
 func checkReleasedPeople(t *testing.T, n signInNode, known toldOperations) {
@@ -117,8 +123,72 @@ func checkReleasedLocks(t *testing.T, c *client.Client, leases map[string]regist
 	}
 	_, err = c.RenewProcessLease(ctx, held, registry.MaxLeaseTTLMs)
 	noError(t, err)
-	noError(t, c.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: "held", LeaseToken: held.LeaseToken}))
+	releaseLock(t, c, held)
 	lock("held")
+}
+
+// tryLock returns nil if the lock is taken.
+func tryLock(t *testing.T, c *client.Client, request registry.LockRequest) *registry.ProcessLease {
+	t.Helper()
+	request.Owner, request.TTLMs, request.Register = worker, registry.MaxLeaseTTLMs, true
+	outcome, err := c.AcquireLock(t.Context(), request)
+	noError(t, err)
+	return outcome.Acquired
+}
+
+func releaseLock(t *testing.T, c *client.Client, lease registry.ProcessLease) {
+	t.Helper()
+	noError(t, c.CompleteProcessLease(t.Context(), registry.ProcessLeaseCompletion{ProcessID: lease.ProcessID, LeaseToken: lease.LeaseToken}))
+}
+
+func checkReleasedSemaphore(t *testing.T, c *client.Client, leases map[string]registry.ProcessLease) {
+	request := registry.LockRequest{Name: "semaphore", Slots: 2}
+	if third := tryLock(t, c, request); third != nil {
+		t.Fatalf("a semaphore with two holders has granted %+v", third)
+	}
+	old := leases["semaphore/slot-1"]
+	releaseLock(t, c, old)
+	if next := tryLock(t, c, request); next == nil || next.ProcessID != old.ProcessID || next.FencingToken <= old.FencingToken {
+		t.Errorf("after the release of %+v, the semaphore has granted %+v", old, next)
+	}
+}
+
+func checkReleasedTemporaryLocks(t *testing.T, c *client.Client, leases map[string]registry.ProcessLease) {
+	if _, err := c.GetProcess(t.Context(), "temporary-released-early"); !errors.Is(err, registry.ErrNotFound) {
+		t.Errorf("reading a lock that the release has deleted: %v", err)
+	}
+	awaitDeletion(t, c, "temporary-released")
+	held := leases["temporary-held"]
+	left, err := c.ListLocks(t.Context(), registry.LockFilter{Prefix: "temporary"}, registry.PageRequest{})
+	if err != nil || len(left.Items) != 1 || !left.Items[0].Temporary || left.Items[0].FencingToken != held.FencingToken {
+		t.Fatalf("the temporary locks are %+v, want only that of %+v: %v", left.Items, held, err)
+	}
+
+	releaseLock(t, c, held)
+	for _, name := range []string{"temporary-held", "temporary-released", "temporary-released-early"} {
+		old := leases[name].FencingToken
+		if next := tryLock(t, c, registry.LockRequest{Name: name, Temporary: true}); next == nil || old == 0 || next.FencingToken <= old {
+			t.Errorf("after the fencing token %d, the lock %s has granted %+v", old, name, next)
+		}
+	}
+}
+
+// checkReleasedStandby starts the standby on its own data directory, at another address.
+func checkReleasedStandby(t *testing.T, n signInNode) {
+	standby, err := n.cluster.Join()
+	noError(t, err)
+	if err := n.operator.AddMember(t.Context(), standby.ID, standby.Addr, false); err == nil || !strings.Contains(err.Error(), "is a standby") {
+		t.Errorf("adding the standby as a voter: %v", err)
+	}
+	addStandby(t, n.operator, standby)
+	// A report can agree without the standby's hash.
+	nodetest.Eventually(t, "the standby has the leader's state", func() error {
+		report, err := n.operator.VerifyState(t.Context())
+		if m := report.Members; len(m) != 2 || !m[1].Standby || m[1].Hash == "" || m[1].Hash != m[0].Hash {
+			return errors.Join(err, fmt.Errorf("%+v", report))
+		}
+		return nil
+	})
 }
 
 func checkReleasedRetention(t *testing.T, n signInNode) {
@@ -141,12 +211,7 @@ func checkReleasedRetention(t *testing.T, n signInNode) {
 	noError(t, node.Stop())
 	node.Use(binary, fmt.Sprint("--state-quota=", status.Members[0].StateBytes/2))
 	noError(t, errors.Join(node.Start(), node.AwaitReady(ctx)))
-	nodetest.Eventually(t, "the completed email is deleted to make room", func() error {
-		if _, err := c.GetProcess(ctx, "completed-email"); !errors.Is(err, registry.ErrNotFound) {
-			return fmt.Errorf("reading it: %v", err)
-		}
-		return nil
-	})
+	awaitDeletion(t, c, "completed-email")
 	// The leader deletes the oldest first, and these are older than that email.
 	for _, id := range []string{"canceled-email", "completed-invoice", "held", "released"} {
 		if _, err := c.GetProcess(ctx, id); err != nil {

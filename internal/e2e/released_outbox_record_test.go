@@ -32,8 +32,8 @@ const (
 // release's commit, and packs what they leave.
 func TestRecordTheOutboxOfARelease(t *testing.T) {
 	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
-	source, _ := compileRelease(t, r)
-	program := buildWorker(t, source, "outbox/main.go")
+	source, _ := buildRelease(t, r)
+	program := buildWorker(t, source, "outbox")
 
 	sqliteDir, postgresDir := filepath.Join(dir, "sqlite"), filepath.Join(dir, "postgres")
 	noError(t, errors.Join(os.Mkdir(sqliteDir, 0o700), os.Mkdir(postgresDir, 0o700)))
@@ -47,7 +47,7 @@ func TestRecordTheOutboxOfARelease(t *testing.T) {
 
 // recordOutbox leaves what checkReleasedOutbox looks for. Each job is named after its fate.
 func recordOutbox(t *testing.T, r release.Release, dir string, s shop) {
-	_, released := compileRelease(t, r)
+	_, released := buildRelease(t, r)
 	cluster, n := startRecordedNode(t, r, dir)
 	schema := n.must(t, released, "outbox", "schema", s.dialect)
 	noError(t, os.WriteFile(filepath.Join(dir, schemaFile), []byte(schema), 0o600))

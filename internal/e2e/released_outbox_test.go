@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"archive/zip"
 	"context"
 	"database/sql"
 	"io/fs"
@@ -69,16 +68,19 @@ func (s *shop) startRelay(t *testing.T, binary, addr string) (stop func() string
 	return startWorker(t, binary, "outbox", "run", "--addrs", addr, "--from", s.url)
 }
 
-// TestReleasedOutboxesAreContinued runs this version's relay and worker on the databases of each release.
-func TestReleasedOutboxesAreContinued(t *testing.T) {
-	program := buildWorker(t, ".", "outbox/main.go")
+// TestStoredData_OutboxesAreContinued runs this version's relay and worker on the databases of each release.
+func TestStoredData_OutboxesAreContinued(t *testing.T) {
+	t.Parallel()
+	program := buildWorker(t, ".", "outbox")
 	for _, r := range release.Since(4) {
-		t.Run(r.Name()+"/sqlite", func(t *testing.T) {
-			n := startReleasedNode(t, r.Name()+".outbox.zip", "sqlite")
+		t.Run(r.Version+"/sqlite", func(t *testing.T) {
+			t.Parallel()
+			n := startReleasedNode(t, r.Name()+".outbox.zip", "sqlite", 0)
 			checkReleasedOutbox(t, n.oneNode, sqliteShop(t, program, n.dir))
 		})
-		t.Run(r.Name()+"/postgres", func(t *testing.T) {
-			n := startReleasedNode(t, r.Name()+".outbox.zip", "postgres")
+		t.Run(r.Version+"/postgres", func(t *testing.T) {
+			t.Parallel()
+			n := startReleasedNode(t, r.Name()+".outbox.zip", "postgres", 0)
 			url := loadDump(t, pgtest.Start(t, "fsync=off"), readText(t, n.dir, shopDumpFile))
 			checkReleasedOutbox(t, n.oneNode, postgresShop(t, program, url))
 		})
@@ -126,12 +128,10 @@ func checkReleasedOutbox(t *testing.T, n oneNode, s shop) {
 	}
 }
 
-// TestReleasedOutboxSchemasAreFrozen: a database that has the tables would not get a change to them.
+// TestStoredData_OutboxSchemasAreFrozen: a database that has the tables would not get a change to them.
 // It compares the DDL and not its files, because that also depends on the macros of each dialect.
-func TestReleasedOutboxSchemasAreFrozen(t *testing.T) {
-	files, err := zip.OpenReader(filepath.Join(releasedFolder, release.Newest().Name()+".outbox.zip"))
-	noError(t, err)
-	defer files.Close()
+func TestStoredData_OutboxSchemasAreFrozen(t *testing.T) {
+	files := openFixture(t, release.Newest().Name()+".outbox.zip")
 	for _, dialect := range []outbox.Dialect{outbox.SQLite, outbox.Postgres} {
 		released, err := fs.ReadFile(files, path.Join(string(dialect), schemaFile))
 		noError(t, err)

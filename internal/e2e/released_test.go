@@ -4,13 +4,13 @@ package e2e_test
 
 import (
 	"archive/zip"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -27,26 +27,43 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// eachRelease runs a test with the files of each release: see told.
-func eachRelease(t *testing.T, test func(t *testing.T, r release.Release, files fs.FS, known told)) {
+// eachRelease runs a test in parallel with the COMMIT.zip of each release.
+func eachRelease(t *testing.T, test func(t *testing.T, files fs.FS, known told)) {
+	t.Parallel()
 	for _, r := range release.All() {
-		t.Run(r.Name(), func(t *testing.T) {
-			archive, err := zip.OpenReader(filepath.Join(releasedFolder, r.Name()+".zip"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { archive.Close() })
-			text, err := fs.ReadFile(archive, toldFile)
-			if err != nil {
-				t.Fatal(err)
-			}
-			var known told
-			if err := json.Unmarshal(text, &known); err != nil {
-				t.Fatal(err)
-			}
-			test(t, r, archive, known)
+		t.Run(r.Version, func(t *testing.T) {
+			t.Parallel()
+			files, known := openRelease(t, r)
+			test(t, files, known)
 		})
 	}
+}
+
+func openRelease(t *testing.T, r release.Release) (files fs.FS, known told) {
+	t.Helper()
+	files = openFixture(t, r.Name()+".zip")
+	text, err := fs.ReadFile(files, toldFile)
+	noError(t, err)
+	noError(t, json.Unmarshal(text, &known))
+	return files, known
+}
+
+func openFixture(t *testing.T, name string) fs.FS {
+	t.Helper()
+	files, err := zip.OpenReader(filepath.Join(releasedFolder, name))
+	noError(t, err)
+	t.Cleanup(func() { files.Close() })
+	return files
+}
+
+// extractFile copies a file of a fixture, and returns the copy's path.
+func extractFile(t *testing.T, files fs.FS, name string) string {
+	t.Helper()
+	content, err := fs.ReadFile(files, name)
+	noError(t, err)
+	path := filepath.Join(t.TempDir(), name)
+	noError(t, os.WriteFile(path, content, 0o600))
+	return path
 }
 
 // stateOf is the hash of the state that a backup or a node's folder holds. A copy of
@@ -128,9 +145,9 @@ func copyFolder(t *testing.T, to string, files fs.FS, name string) {
 	}
 }
 
-// TestReleasedFoldersHoldTheSameStates compares them before any node serves.
-func TestReleasedFoldersHoldTheSameStates(t *testing.T) {
-	eachRelease(t, func(t *testing.T, _ release.Release, files fs.FS, known told) {
+// TestStoredData_DirectoriesHoldTheSameStates compares the states before any node serves.
+func TestStoredData_DirectoriesHoldTheSameStates(t *testing.T) {
+	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
 		for name, want := range known.States {
 			if got := stateOf(t, files, name); got != want {
 				t.Errorf("%s holds the state %s, and held %s for the program that made it", name, got, want)
@@ -139,121 +156,83 @@ func TestReleasedFoldersHoldTheSameStates(t *testing.T) {
 	})
 }
 
-// TestReleasedFoldersServe starts nodes on the folders of a cluster that was killed,
-// at other addresses.
-func TestReleasedFoldersServe(t *testing.T) {
-	eachRelease(t, func(t *testing.T, _ release.Release, files fs.FS, known told) {
-		c := startReleased(t, files, &known, binary, binary, binary)
+// TestStoredData_DirectoriesServe starts all nodes of a cluster that was killed, at other addresses.
+func TestStoredData_DirectoriesServe(t *testing.T) {
+	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
+		c := releasedCluster(t, files, known)
+		startNodes(t, binary, c.Nodes()...)
 		known.await(t, dialWorker(t, c, &known))
+		awaitFormat(t, c, fsm.NewestFormat)
 		awaitSameState(t, c)
 	})
 }
 
-// TestAReleasedBackupBeginsANewCluster: nobody holds a lease there, and fencing tokens go
-// on above those of the old one.
-func TestAReleasedBackupBeginsANewCluster(t *testing.T) {
-	eachRelease(t, func(t *testing.T, _ release.Release, files fs.FS, known told) {
-		paralleltest.Await(t)
-		one, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { one.Close() })
-		text, err := fs.ReadFile(files, backupFile)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n, path := one.Node(0), filepath.Join(t.TempDir(), backupFile)
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		command := exec.CommandContext(t.Context(), binary, "recover", "--data-dir", n.DataDir, "--peers", n.ID+"="+n.Addr, "--from-backup", path, "--yes")
-		if output, err := command.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, output)
-		}
-		if err := errors.Join(n.Start(), n.AwaitReady(t.Context())); err != nil {
-			t.Fatal(err)
-		}
-		c, err := client.Dial(one.Addrs())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if held, err := claimOne(t.Context(), c, "held"); err != nil || held.Lease.FencingToken <= known.Lease.FencingToken {
-			t.Errorf("%+v, %v", held, err)
-		}
-	})
-}
-
-// TestReleasedProgram_RollingUpgrade is a rolling upgrade from each release, on the data
-// directories that it left. Nodes of both versions lead. The cluster keeps the release's format
-// until the last released node is upgraded.
 // Covers G11.
-func TestReleasedProgram_RollingUpgrade(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r release.Release, files fs.FS, known told) {
-		_, released := buildRelease(t, r)
-		c := startReleased(t, files, &known, binary, released, released)
-		worker := dialWorker(t, c, &known)
-		known.await(t, worker)
-		lead := func(n *localcluster.Node) {
-			t.Helper()
-			operator, err := client.Dial(c.Addrs(), c.Credentials())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer operator.Close()
-			nodetest.Eventually(t, n.ID+" leads", func() error {
-				status, err := operator.ClusterStatus(t.Context())
-				if err != nil || status.Leader == n.ID {
-					return err
-				}
-				return errors.Join(operator.TransferLeadership(t.Context(), n.ID), fmt.Errorf("%s still leads", status.Leader))
-			})
-			if _, err := worker.RegisterProcess(t.Context(), note("under-"+n.ID)); err != nil {
-				t.Errorf("a write under %s: %v", n.ID, err)
-			}
-			awaitSameState(t, c)
-		}
-		for _, n := range c.Nodes() {
-			lead(n)
-		}
-		awaitFormat(t, c, r.Format)
-		for _, n := range c.Nodes()[1:] {
-			if err := n.Stop(); err != nil {
-				t.Fatal(err)
-			}
-			n.Use(binary)
-			if err := errors.Join(n.Start(), n.AwaitReady(t.Context())); err != nil {
-				t.Fatal(err)
-			}
-		}
-		lead(c.Node(2))
+func TestStoredData_DirectoriesServeWithAMemberDown(t *testing.T) {
+	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
+		c := releasedCluster(t, files, known)
+		startNodes(t, binary, c.Node(0), c.Node(1))
+		requireServingAt(t, c, fsm.OldestServedFormat)
+		known.await(t, dialWorker(t, c, &known))
+
+		startNodes(t, binary, c.Node(2))
 		awaitFormat(t, c, fsm.NewestFormat)
+		awaitSameState(t, c)
 	})
 }
 
-// startReleased starts a node with each of the programs. Their clocks go on from when
-// the released nodes were killed, so that no token has ended.
-func startReleased(t *testing.T, files fs.FS, known *told, binaries ...string) *localcluster.Cluster {
+// releasedCluster returns three stopped nodes on the data directories of a release. Their clocks resume
+// from when the released nodes were killed, so that no token has expired.
+func releasedCluster(t *testing.T, files fs.FS, known told) *localcluster.Cluster {
 	t.Helper()
 	paralleltest.Await(t)
-	offset := time.Until(time.UnixMilli(int64(known.WallMs)))
 	c, err := localcluster.NewCluster(localcluster.Options{
 		Dir: t.TempDir(), TLS: true, Args: nodetest.FastFlags,
-		Env:    func(string) []string { return []string{"HOLDFAST_TEST_WALL_OFFSET=" + offset.String()} },
+		Env:    clockFrom(time.UnixMilli(int64(known.WallMs))),
 		Volume: func(id, dir string) error { copyFolder(t, dir, files, id); return nil },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	t.Cleanup(func() { c.Close() })
-	for i, binary := range binaries {
-		c.Node(i).Use(binary)
-	}
-	if err := errors.Join(c.Start(), c.AwaitReady(t.Context())); err != nil {
-		t.Fatal(err)
-	}
 	return c
+}
+
+// clockFrom returns the environment of nodes whose wall clocks show the given time now.
+func clockFrom(now time.Time) func(id string) []string {
+	offset := time.Until(now)
+	return func(string) []string { return []string{"HOLDFAST_TEST_WALL_OFFSET=" + offset.String()} }
+}
+
+// startNodes starts nodes with a binary, and waits until they are ready.
+func startNodes(t *testing.T, binary string, nodes ...*localcluster.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		n.Use(binary)
+		noError(t, n.Start())
+	}
+	for _, n := range nodes {
+		noError(t, n.AwaitReady(t.Context()))
+	}
+}
+
+// requireServingAt makes a write, after which the leader's state must have the given format.
+func requireServingAt(t *testing.T, c *localcluster.Cluster, format uint32) {
+	t.Helper()
+	operator := dialNodes(t, c, c.Nodes(), client.WithRetryTimeout(nodetest.Patience))
+	_, err := operator.RegisterProcess(t.Context(), note(rand.Text()))
+	noError(t, err)
+	var leader registry.MemberStatus
+	nodetest.Eventually(t, "the leader reports its status", func() error {
+		status, err := operator.ClusterStatus(t.Context())
+		for _, leader = range status.Members {
+			if leader.ID == status.Leader && leader.Error == "" {
+				return nil
+			}
+		}
+		return errors.Join(err, fmt.Errorf("%+v", status))
+	})
+	if leader.Format != format {
+		t.Fatalf("%s serves at format %d, want %d", leader.ID, leader.Format, format)
+	}
 }
 
 // awaitFormat waits until the state of every member has the given format.

@@ -7,7 +7,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,7 +24,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 	"github.com/holdfast-registry/holdfast/work"
@@ -40,9 +38,9 @@ type restoreSite struct {
 	client  *client.Client
 }
 
-func newRestoreSite(t *testing.T, flags ...string) *restoreSite {
+func newRestoreSite(t *testing.T) *restoreSite {
 	paralleltest.Await(t)
-	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: append(flags, nodetest.FastFlags...)})
+	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,10 +87,15 @@ func (s *restoreSite) runArgs(args []string, texts ...string) {
 	}
 }
 
+func (s *restoreSite) recover(flags string, texts ...string) {
+	s.Helper()
+	s.run(fmt.Sprintf("recover --data-dir %s --peers %s=%s --yes %s", s.node.DataDir, s.node.ID, s.node.Addr, flags), texts...)
+	s.start()
+}
+
 func (s *restoreSite) recoverWithHold(flags string, texts ...string) {
 	s.Helper()
-	s.run(fmt.Sprintf("recover --data-dir %s --peers %s=%s --hold --yes %s", s.node.DataDir, s.node.ID, s.node.Addr, flags), texts...)
-	s.start()
+	s.recover("--hold "+flags, texts...)
 }
 
 func (s *restoreSite) submit(kind, id string, opts ...work.Option) {
@@ -254,26 +257,6 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 	s.run("limit resume " + rules.HoldKey)
 	s.submit("report", "after")
 	s.dispatches("new", "in a batch", "failed", "after")
-}
-
-func TestRecover_HoldsAReleasedBackupInItsFormat(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r release.Release, files fs.FS, _ told) {
-		s := newRestoreSite(t, "--hold-format", fmt.Sprint(max(r.Format, 2)))
-		text, err := fs.ReadFile(files, backupFile)
-		path := filepath.Join(t.TempDir(), backupFile)
-		s.must(err, os.WriteFile(path, text, 0o600))
-		s.recoverWithHold("--from-backup " + path)
-		awaitFormat(t, s.cluster, max(r.Format, 2))
-
-		_, err = s.client.RegisterProcess(t.Context(), note("new"))
-		s.must(err)
-		s.dispatches()
-		s.run("job release --held new")
-		s.dispatches("new")
-		s.run("limit resume " + rules.HoldKey)
-		_, err = claimOne(t.Context(), s.client, "held")
-		s.must(err)
-	})
 }
 
 func (s *restoreSite) restoredFromMs(id string) uint64 {

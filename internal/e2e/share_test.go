@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,7 +14,6 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -23,15 +21,13 @@ import (
 const sharedQuota = 4 << 20
 
 // startWithShares starts a node on which each kind has the same share.
-func startWithShares(t *testing.T, share registry.Limit) oneNode {
+func startWithShares(t *testing.T, share registry.Limit) *client.Client {
 	addrs := nodetest.Start(t, 1, func(config *node.Config) { config.Limits.StateBytes = sharedQuota }).Addrs()
 	c, err := client.Dial(addrs)
 	noError(t, err)
 	t.Cleanup(func() { c.Close() })
-	nodetest.Eventually(t, "the storage format has shares", func() error {
-		return c.SetLimit(t.Context(), registry.LimitTarget{Key: registry.KindKeyPrefix, Each: true}, share)
-	})
-	return oneNode{c, addrs[0]}
+	noError(t, c.SetLimit(t.Context(), registry.LimitTarget{Key: registry.KindKeyPrefix, Each: true}, share))
+	return c
 }
 
 func isOverShare(err error, key string) bool {
@@ -41,7 +37,7 @@ func isOverShare(err error, key string) bool {
 
 // Both kinds use one client, which sends concurrent submissions in one atomic batch.
 func TestShare_FloodDoesNotStopAnotherKind(t *testing.T) {
-	c := startWithShares(t, registry.Limit{Unfinished: new(uint64(20)), Bytes: new(uint64(sharedQuota / 8))}).Client
+	c := startWithShares(t, registry.Limit{Unfinished: new(uint64(20)), Bytes: new(uint64(sharedQuota / 8))})
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
 	var running, flood sync.WaitGroup
 	defer running.Wait()
@@ -79,28 +75,5 @@ func TestShare_FloodDoesNotStopAnotherKind(t *testing.T) {
 	keys, err := c.ListLimitKeys(ctx, "kind/flood", registry.PageRequest{})
 	if err != nil || len(keys.Items) != 1 || keys.Items[0].Unfinished != 7 {
 		t.Errorf("the flood has %+v, want the 7 jobs that fit into its bytes: %v", keys.Items, err)
-	}
-}
-
-func TestReleasedProgram_ClientPreservesAShare(t *testing.T) {
-	_, released := buildRelease(t, release.V0_3)
-	n := startWithShares(t, registry.Limit{Unfinished: new(uint64(1))})
-	run := func(command string) (string, error) {
-		out, err := exec.CommandContext(t.Context(), released, append(strings.Fields(command), "--addrs", n.addr)...).CombinedOutput()
-		return string(out), err
-	}
-	// The first replaces the limit that has the cap, and the second adds one that takes precedence.
-	for _, command := range []string{"limit set kind/ --each --rate 5/s", "limit set kind/mail --concurrency 3", "job submit mail"} {
-		if out, err := run(command); err != nil {
-			t.Fatalf("%s: %v\n%s", command, err, out)
-		}
-	}
-	if out, err := run("job submit mail"); err == nil || !strings.Contains(out, `"kind/mail" would have 2 unfinished jobs`) {
-		t.Errorf("a submission beyond the share: %v\n%s", err, out)
-	}
-	keys, err := n.ListLimitKeys(t.Context(), "kind/mail", registry.PageRequest{})
-	noError(t, err)
-	if limit := keys.Items[0].Limit; limit.Starts != 5 || limit.Running == nil || *limit.Running != 3 {
-		t.Errorf("the released client's changes are missing from %+v", limit)
 	}
 }

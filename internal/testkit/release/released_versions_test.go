@@ -27,9 +27,9 @@ func TestWithoutHistoryThereIsNoReleasedVersion(t *testing.T) {
 	}
 }
 
-// TestEachReleaseReadsItsFormat compares the list with the source of each commit. All releases are
+// TestStoredData_EachReleaseReadsItsFormat compares the list with the source of each commit. All releases are
 // checked out into one directory first, so it also fails if they overwrite each other.
-func TestEachReleaseReadsItsFormat(t *testing.T) {
+func TestStoredData_EachReleaseReadsItsFormat(t *testing.T) {
 	dir, sources := t.TempDir(), map[release.Release]string{}
 	for _, r := range release.All() {
 		source, err := r.Checkout(t.Context(), dir)
@@ -79,14 +79,17 @@ func newestHeading(t *testing.T) string {
 	return manifest.Version
 }
 
-// TestEveryFixtureBelongsToARelease: tests open fixtures by release, so they would ignore others.
-func TestEveryFixtureBelongsToARelease(t *testing.T) {
+// TestStoredData_EveryFixtureBelongsToARelease: tests open fixtures by release, so they would ignore others.
+func TestStoredData_EveryFixtureBelongsToARelease(t *testing.T) {
 	for _, dir := range []string{"fsm/testdata/released", "internal/e2e/testdata/released", "sdk/scenarios/testdata/released"} {
 		files, err := os.ReadDir(filepath.Join("../../..", dir))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, file := range files {
+			if file.Name() == "README.md" {
+				continue
+			}
 			name, _, _ := strings.Cut(file.Name(), ".")
 			if !slices.ContainsFunc(release.All(), func(r release.Release) bool { return r.Name() == name }) {
 				t.Errorf("%s/%s belongs to no release: add the release to release.All", dir, file.Name())

@@ -1,4 +1,5 @@
-// This worker runs jobs that use the features of storage format 3, with only the API of 0.3.0.
+// This worker runs jobs with large values, trees, streams and keys. The journals in released/COMMIT.jobs.zip
+// come from these handlers.
 //
 // Arguments: the worker's name and an address. The worker "recorder" also submits the jobs. It prints
 // the name of each step of a report that it runs.

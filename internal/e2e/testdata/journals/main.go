@@ -1,5 +1,5 @@
-// This worker hands jobs over between releases. This file uses only the API of 0.1.0; ask.go needs
-// 0.2.0, and do.go needs 0.3.0.
+// This worker hands jobs over between releases. The journals in released/COMMIT.journals.zip come from
+// these handlers, so their steps and waits must stay as they are.
 //
 // Arguments: the worker's name ("first" or "second"), an address, the kind of the jobs, and the call
 // for uniquely named steps ("Step" or "Do"). It prints the job and the label of each step it runs.
@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strconv"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -24,9 +25,9 @@ type (
 
 var (
 	name     = os.Args[1]
-	steps    = map[string]stepFunc{"Step": work.Step[string]}
-	waits    = map[string]waitFunc{"Sleep": sleep, "WaitFor": waitFor, "AwaitChild": awaitChild}
-	commands = map[string]func(ctx context.Context, c *client.Client, args []string) error{"first": runWorker, "second": runWorker}
+	steps    = map[string]stepFunc{"Step": work.Step[string], "Do": do}
+	waits    = map[string]waitFunc{"Sleep": sleep, "WaitFor": waitFor, "AwaitChild": awaitChild, "Ask": ask}
+	commands = map[string]func(ctx context.Context, c *client.Client, args []string) error{"first": runWorker, "second": runWorker, "answer": answer}
 )
 
 func main() {
@@ -114,4 +115,24 @@ func awaitChild(ctx context.Context, run *work.Run) (string, error) {
 	}
 	late, err := work.AwaitChild[string](ctx, run, run.ID()+"-child")
 	return early + " " + late, err
+}
+
+func do(ctx context.Context, run *work.Run, name string, fn func(context.Context) (string, error)) (string, error) {
+	return work.Do(ctx, run, name, fn)
+}
+
+func ask(ctx context.Context, run *work.Run) (string, error) {
+	return work.Ask[string](ctx, run, "approve", time.Hour, func(_ context.Context, number uint64) error {
+		_, err := fmt.Println(run.ID(), "question", number)
+		return err
+	})
+}
+
+// answer answers a question instead of running a worker. Arguments: a job, a number and the answer.
+func answer(ctx context.Context, c *client.Client, args []string) error {
+	number, err := strconv.ParseUint(args[1], 10, 64)
+	if err != nil {
+		return err
+	}
+	return work.Answer(ctx, c, args[0], number, args[2])
 }

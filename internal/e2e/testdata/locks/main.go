@@ -1,5 +1,8 @@
-// This application takes two locks with only the API of 0.6.0. It releases the lock "released", and
-// exits while it holds the lock "held". It prints both leases by name, as JSON.
+// This application takes locks, and prints their leases by name, as JSON. It exits while it holds them,
+// except for those with "released" in their name.
+//
+// Each argument is the name of a lock. One that begins with "temporary" is a temporary lock, and one
+// that begins with "semaphore" is a semaphore with two slots.
 package main
 
 import (
@@ -7,6 +10,7 @@ import (
 	"encoding/json"
 	"log"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -17,12 +21,22 @@ func main() {
 	ctx := context.Background()
 	c, err := client.Dial(nil)
 	check(err)
-	held, err := client.Lock(ctx, c, "held", time.Hour)
-	check(err)
-	released, err := client.Lock(ctx, c, "released", time.Hour)
-	check(err)
-	leases := map[string]registry.ProcessLease{"held": held.Lease(), "released": released.Lease()}
-	check(released.Release(ctx))
+	leases := make(map[string]registry.ProcessLease)
+	for _, name := range os.Args[1:] {
+		var options []client.LeaseOption
+		switch {
+		case strings.HasPrefix(name, "temporary"):
+			options = append(options, client.WithTemporary())
+		case strings.HasPrefix(name, "semaphore"):
+			options = append(options, client.WithSlots(2))
+		}
+		lock, err := client.Lock(ctx, c, name, time.Hour, options...)
+		check(err)
+		leases[lock.Lease().ProcessID] = lock.Lease()
+		if strings.Contains(name, "released") {
+			check(lock.Release(ctx))
+		}
+	}
 	check(json.NewEncoder(os.Stdout).Encode(leases))
 }
 

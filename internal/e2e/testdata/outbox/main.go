@@ -1,4 +1,4 @@
-// This application uses the outbox and SQL steps, with only the API of 0.4.0. Its arguments are one of:
+// This application uses the outbox and SQL steps. Its arguments are one of:
 //
 //	work DRIVER SOURCE ADDRESS
 //	submit DRIVER SOURCE JOB
