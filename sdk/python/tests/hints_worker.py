@@ -1,4 +1,4 @@
-"""A worker whose step results need hints. It uses only the API of 0.4.0.
+"""A worker whose step results need hints.
 
 sdk/scenarios.TestReleasedStrictJobsResume lets it finish jobs that a release has suspended, so its
 classes and steps must keep their names.

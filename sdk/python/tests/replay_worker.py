@@ -25,7 +25,6 @@ from holdfast_sdk import (
 Node = dict[str, Any]
 Choices = dict[str, str]
 
-RELEASE = os.environ.get("SCENARIO_RELEASE", "")
 REPORTS = os.open(os.environ["SCENARIO_REPORTS"], os.O_WRONLY | os.O_APPEND)
 LARGE_BYTES = 2**20 + 1000
 MOST_POLLS = 1000
@@ -347,7 +346,7 @@ class Function:
         async def marker() -> str:
             return str(await self.run.version(node["name"], 1))
 
-        if not RELEASE and self.run.handler_version:
+        if self.run.handler_version:
             await self.decide(node, str(self.run.handler_version))
         else:
             await self.decide(node, await self.observe(node, marker))
@@ -382,7 +381,7 @@ async def first_error_of_group(branches: list[Coroutine[Any, Any, None]]) -> str
 
 async def handle(run: Run, handler: Node) -> Choices:
     function = Function(run, handler, secrets.token_hex(3))
-    function.report("begin", run.job_id, RELEASE)
+    function.report("begin", run.job_id)
     try:
         choices = await function.call(handler["ops"], handler.get("cleanup"))
     except BaseException as error:
@@ -394,8 +393,8 @@ async def handle(run: Run, handler: Node) -> Choices:
 
 if __name__ == "__main__":
     app = Holdfast()
-    (app.job("lenient") if RELEASE else app.job("lenient", checkable=True))(handle)
-    (app.job("strict") if RELEASE else app.job("strict", version=1, checkable=True))(handle)
+    app.job("lenient", checkable=True)(handle)
+    app.job("strict", version=1, checkable=True)(handle)
     Worker(
         app,
         concurrency=1000,

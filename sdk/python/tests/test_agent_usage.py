@@ -27,7 +27,7 @@ def reply(messages, info):
     return ModelResponse([TextPart("hi")], usage=USAGE)
 
 
-@pytest.mark.parametrize("mode", ["plain", "streamed", "old cluster"])
+@pytest.mark.parametrize("mode", ["plain", "streamed"])
 def test_an_agent_without_limits_reports_tokens_and_needs_no_permit(cluster, kind, mode):
     requests = []
     durability = HoldfastDurability(stream="out" if mode == "streamed" else None)
@@ -37,7 +37,6 @@ def test_an_agent_without_limits_reports_tokens_and_needs_no_permit(cluster, kin
 
         @app.job(kind)
         async def job(run, _):
-            run._attempt.traced = mode != "old cluster"
             usage = (await agent.run("Hello?")).usage
             return usage.input_tokens, usage.output_tokens
 
@@ -47,7 +46,7 @@ def test_an_agent_without_limits_reports_tokens_and_needs_no_permit(cluster, kin
         usage = app.sync.get(submitted).usage
     assert input > 0
     units = {"tokens": input + output, "input_tokens": input, "output_tokens": output}
-    assert usage == ({} if mode == "old cluster" else units)
+    assert usage == units
     assert b"permit" not in b"".join(requests)
 
 
@@ -208,7 +207,7 @@ def test_a_budget_of_money_stops_an_agent(app, kind, start, model, cost, stream,
         ({"budget": {"calls": 1}}, "UsageLimitExceeded", 1),
         ({}, "handler_failed", 2),
     ],
-    ids=["versioned", "budgeted", "as in 0.3.0"],
+    ids=["versioned", "budgeted", "neither"],
 )
 def test_a_usage_limit_is_final(app, kind, start, effects, options, code, attempts):
     agent = Agent(FunctionModel(reply), name="a", capabilities=[HoldfastDurability()])

@@ -18,7 +18,7 @@ def import_again(monkeypatch, name):
 def test_a_failed_import_names_the_version(monkeypatch):
     load = import_again(monkeypatch, "pydantic_ai")
     monkeypatch.setitem(sys.modules, "pydantic_ai.durable_exec", None)
-    with pytest.raises(ImportError, match=r"durable_exec.*needs pydantic-ai-slim 2\.82"):
+    with pytest.raises(ImportError, match=r"durable_exec.*needs pydantic-ai-slim 2\.86"):
         load()
 
 
@@ -27,4 +27,4 @@ def test_a_missing_private_name_is_only_logged(monkeypatch, caplog):
     monkeypatch.delattr(agents.OpenAIChatCompletionsModel, "_fetch_response")
     assert load().HoldfastRunner
     assert "lacks _fetch_response" in caplog.text
-    assert "openai-agents 0.30" in caplog.text
+    assert "openai-agents 0.32" in caplog.text

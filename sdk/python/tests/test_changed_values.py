@@ -11,9 +11,9 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BaseModel, PlainSerializer, SecretStr, field_validator
 from pydantic_core import to_json
-from support import both_modes, eventually, history, proxy, running, warnings_of
+from support import both_modes, eventually, history, warnings_of
 
-from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError
+from holdfast_sdk import Backoff, JobDefinition, JobFailedError
 from holdfast_sdk._engine import run as _run
 from holdfast_sdk._values import hints as _hints
 from holdfast_sdk._values.round_trip import log_once
@@ -85,33 +85,6 @@ def test_hints_find_their_keys_in_the_replay(app, kind, result, replay_once, eff
     assert effects == [repr(value)] * 2
 
 
-@both_modes
-def test_a_cluster_without_hints_reports_what_it_cannot_correct(
-    cluster, kind, effects, caplog, version
-):
-    requests = []
-    with proxy(cluster.urls[0], intercept=lambda _, request: requests.append(request)) as url:
-        app = Holdfast(url)
-
-        @app.job(kind, version=version)
-        async def job(run, _):
-            run._attempt.traced = False
-            effects.append(await run.step("unset", lambda: Price(cents=0), returns=Price))
-            decision, _, _ = await run.step("review", review)
-            return type(decision).__name__
-
-        with running(app):
-            submitted = app.sync.submit(job, None)
-            if version:
-                with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
-                    app.sync.result(submitted, timeout=20)
-            else:
-                assert app.sync.result(submitted, timeout=20) == "Approved"
-                assert "value_changed: the result of 'review' changes" in caplog.text
-    assert [price.cents for price in effects] == [0]
-    assert b'"hints"' not in b"".join(requests)
-
-
 @pytest.mark.parametrize(
     ("version", "decision", "required"),
     [(None, Approved("ann"), False), (None, Rejected("ann"), True), (1, Approved("ann"), True)],
@@ -141,7 +114,7 @@ def test_the_order_of_a_set_is_an_optional_hint_without_a_version(
 REJECTS_DEQUES = to_json(deque(), fallback=lambda _: None) != b"[]"
 needs_untyped_deques = pytest.mark.skipif(REJECTS_DEQUES, reason="this pydantic rejects them")
 
-# Each has a type, a function that returns the value, and what 0.3.0 decoded from its JSON.
+# Each has a type, a function that returns the value, and what its JSON alone decodes to.
 wrong_values = pytest.mark.parametrize(
     ("annotation", "make", "decoded"),
     [
@@ -235,7 +208,7 @@ def test_nan_in_a_deque_is_a_warning_in_progress_signals_and_schedules(
     assert app.sync.result(submitted, timeout=20) == [None]
     assert "nan" in warnings_of(cluster, submitted)[0]
     app.schedule("nightly", "0 3 * * *", job, deque([NAN]))
-    with pytest.raises(ValueError, match="nan"):  # 0.3.0 rejected the second one too
+    with pytest.raises(ValueError, match="nan"):
         app.sync.signal(submitted, "samples", [deque([NAN]), NAN])
 
 
@@ -340,7 +313,7 @@ def test_a_recorded_spawn_is_not_checked_again(app, kind, result, replay_once, m
     @app.job(kind)
     async def parent(run, _):
         with monkeypatch.context() as patch:
-            if run.attempt == 1:  # on an older worker
+            if run.attempt == 1:  # under code that accepted the input
                 patch.setattr(_run, "check_input", lambda *_: None)
             run.spawn("a/b", child, Rejected("ann"))
         await replay_once(run)

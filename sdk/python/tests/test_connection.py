@@ -1,6 +1,7 @@
 import asyncio
 import json
 import shutil
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -165,6 +166,45 @@ def test_a_client_certificate_from_the_environment(secured, kind, monkeypatch):
     job = app.job(kind)(lambda run, number: number + 1)
     with running(app):
         assert app.sync.result(app.sync.submit(job, 1), timeout=10) == 2
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_files_with_a_byte_order_mark_and_crlf(secured, kind, tmp_path, encoding):
+    node, certs, token = secured
+
+    def saved(name, text):
+        (tmp_path / name).write_text(f"\ufeff{text}", encoding, newline="\r\n")
+        return tmp_path / name
+
+    names = "ca.pem", "shop.pem", "shop-key.pem"
+    ca, cert, key = (saved(name, (certs / name).read_text()) for name in names)
+    Holdfast(node, tls_ca=ca, tls_cert=cert, tls_key=key).sync.submit(kind, None)
+    Holdfast(node, tls_ca=ca, token_file=saved("token", f"{token(kind)}\n")).sync.submit(kind, None)
+
+
+def test_a_file_without_pem_text_is_named(secured, tmp_path):
+    node, certs, _ = secured
+    ca = tmp_path / "unmarked.pem"
+    ca.write_text((certs / "ca.pem").read_text(), "utf-16-le")
+    with pytest.raises(ValueError, match=r"unmarked\.pem has no PEM block"):
+        Holdfast(node, tls_ca=ca).sync.get("job")
+
+
+@pytest.mark.parametrize("secure", [False, True], ids=["http", "https"])
+def test_calls_workers_and_locks_all_ignore_a_proxy_in_the_environment(
+    cluster, connect, kind, monkeypatch, secure
+):
+    app = connect(kind) if secure else Holdfast(cluster.urls)
+    job = app.job(kind)(lambda run, _: 1)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        for name in ("http_proxy", "https_proxy"):
+            monkeypatch.setenv(name, f"http://127.0.0.1:{listener.getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "")
+        with running(app), app.sync.lock(f"locks/{kind}", kind=kind):
+            assert app.sync.execute(job, None) == 1
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
 
 
 def test_a_token_file_is_reloaded(secured, tmp_path, monkeypatch):

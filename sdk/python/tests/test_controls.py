@@ -9,12 +9,11 @@ from support import (
     both_sorts,
     eventually,
     failure,
-    proxy,
     running,
     warnings_of,
 )
 
-from holdfast_sdk import ClusterError, Holdfast
+from holdfast_sdk import ClusterError
 
 
 @pytest.mark.parametrize("sort", ["sync", "job", "workflow"])
@@ -95,31 +94,6 @@ def test_approvers_that_cannot_be_enforced_fail_the_job(cluster, app, kind, sort
     with cluster.worker(app):
         for problem, approvers in cases.items():
             assert problem in failure(app, app.sync.submit(job, approvers)).message
-
-
-@both_sorts
-def test_an_old_node_rejects_the_options(cluster, kind, sort):
-    def old_node(method, request):
-        path = "attempts[0].records[0].prompt" if method == "AdvanceJobs" else "jobs[0]"
-        for name in ("approvers", "on_failure", "lock_budget", "cancel_over_budget"):
-            if f'"{name}":'.encode() in request:
-                message = f"{path}.{name}: unknown field"
-                return 400, {"code": "InvalidArgument", "message": message, "definite": True}
-        return None
-
-    with proxy(cluster.urls[0], intercept=old_node) as url:
-        app = Holdfast(url)
-
-        @getattr(app, sort)(kind, version=1, lock_budget=False, cancel_over_budget=False)
-        async def job(run, _):
-            await run.ask("pay", bool, timeout=60, approvers=["token/finance"])
-
-        with pytest.raises(ClusterError, match=r"Unsupported.*on_failure"):
-            app.sync.submit(job, None, on_failure="cleanup")
-        with pytest.raises(ClusterError, match="on_failure needs storage format 5"):
-            app.sync.signal_or_submit(job, "key", None, "go", on_failure="cleanup")
-        with running(app):
-            assert "too old for approvers" in failure(app, app.sync.submit(job, None)).message
 
 
 def test_a_late_answer_is_rejected_while_the_queue_is_paused(app, kind, start):

@@ -308,21 +308,3 @@ def test_bad_arguments_are_rejected(app, kind):
         app.sync.signal_or_submit(kind, "key", None, "message", unique_key="other")
     with pytest.raises(ClusterError, match="InvalidArgument"):
         app.sync.signal_or_submit(kind, "", None, "message")
-
-
-def test_an_older_cluster_gives_clear_errors(cluster, app, kind, result, monkeypatch):
-    monkeypatch.setattr(_continuation, "_LONG_CALLS", 0)
-
-    @app.job(kind, attempts=1)
-    async def handler(run, _: None) -> None:
-        run._attempt.traced = False
-        assert not await run.should_continue_as_new("long")
-        run.continue_as_new(None)
-
-    with pytest.raises(JobFailedError, match=r"unsupported.*upgrade the cluster"):
-        result(handler)
-    with (
-        proxy(cluster.urls[0], intercept=lambda *_: error(404, "Unsupported")) as url,
-        pytest.raises(ClusterError, match=r"Unsupported.*upgrade the cluster"),
-    ):
-        Holdfast(url).sync.signal_or_submit(kind, "key", None, "message")

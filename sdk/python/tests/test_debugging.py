@@ -50,11 +50,10 @@ def test_a_failed_step_has_its_traceback(app, kind, details, options):
     assert (failure["kind"], failure["title"]) == ("failure", "Look up")
 
 
-@pytest.mark.parametrize("mode", ["on", "off", "old cluster"])
+@pytest.mark.parametrize("mode", ["on", "off"])
 def test_a_failed_handler_has_its_traceback(app, kind, details, mode):
     @app.job(kind, attempts=1)
     def job(run, _):
-        run._attempt.traced = mode != "old cluster"
         try:
             look_up("\ud800")
         except KeyError as error:

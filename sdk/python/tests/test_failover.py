@@ -28,7 +28,7 @@ class Node:
 
     def __init__(self, id):
         self.id, self.leader, self.term, self.last_contact_ms = id, "a", 1, 0
-        self.released = self.forbids_probes = False
+        self.omits_term = self.forbids_probes = False
         self.requests = []
         self.holding = set()
         """The methods that get no response for now."""
@@ -43,9 +43,8 @@ class Node:
         if method == PROBE and self.forbids_probes:
             return 403, {}, b"<html>Forbidden</html>"
         answer = {"cluster_id": "test", "leader_id": self.leader}
-        if method == PROBE and self.released:
-            return 200, answer, b"{}"
-        answer |= {"term": self.term, "last_contact_ms": self.last_contact_ms}
+        if method == PROBE or not self.omits_term:
+            answer |= {"term": self.term, "last_contact_ms": self.last_contact_ms}
         return 200, answer, json.dumps({"node_id": self.id}).encode()
 
 
@@ -145,10 +144,10 @@ def leader_of(address):
         return json.loads(node.getresponse().headers["Holdfast-Answer"]).get("leader_id")
 
 
-@pytest.mark.parametrize("released", [False, True], ids=["today", "released"])
+@pytest.mark.parametrize("omits_term", [False, True], ids=["term", "no_term"])
 @pytest.mark.parametrize("wait_ms", [0, 1000], ids=["call", "long_poll"])
-def test_a_silent_leader_is_left_only_when_it_is_deposed(serve, a, b, released, wait_ms):
-    a.released = b.released = released
+def test_a_silent_leader_is_left_only_when_it_is_deposed(serve, a, b, omits_term, wait_ms):
+    a.omits_term = b.omits_term = omits_term
     client = connect(serve(lambda: a), serve(lambda: b))
     assert responder(start(client)) == "a"
     a.freeze()

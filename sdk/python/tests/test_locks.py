@@ -442,35 +442,20 @@ def test_an_observer_that_must_list_again_sees_what_was_freed(cluster, app, name
         assert [(each.name, each.holder) for each in next(changes)] == [(f"{name}/freed", None)]
 
 
-def test_an_old_node_is_an_error_that_names_the_version(cluster, name):
+def test_an_unsupported_call_is_not_retried(cluster, name):
     def reject(method, _):
         unknown = {"code": "Unsupported", "message": "unknown method", "definite": True}
         return (404, unknown) if "Lock" in method else None
 
     with proxy(cluster.urls[0], intercept=reject) as url:
-        old = Holdfast(url).sync
+        client = Holdfast(url).sync
         for use in (
-            old.lock(name).__enter__,
-            old.list_locks().__next__,
-            old.observe_locks().__next__,
+            client.lock(name).__enter__,
+            client.list_locks().__next__,
+            client.observe_locks().__next__,
         ):
-            with pytest.raises(ClusterError, match=r"Unsupported: locks need Holdfast 0\.7"):
+            with pytest.raises(ClusterError, match="Unsupported: unknown method"):
                 use()
-
-
-def test_a_temporary_lock_waits_briefly_for_its_storage_format(cluster, name, monkeypatch):
-    rejections = []
-
-    def reject(method, _):
-        return rejections.pop() if method == "AcquireLock" and rejections else None
-
-    with proxy(cluster.urls[0], intercept=reject) as url:
-        rejections.append(error(501, "Unsupported"))
-        take(Holdfast(url), name, max_wait=0)
-        rejections.append(error(501, "Unsupported"))
-        monkeypatch.setattr(lock_wait, "_FORMAT_SECONDS", 0)
-        with pytest.raises(ClusterError, match=r"storage format 7.*Holdfast 0\.7"):
-            take(Holdfast(url), name)
 
 
 def test_a_workflow_can_take_a_lock_only_in_a_step(app, kind, name, start):

@@ -409,6 +409,7 @@ def test_what_cannot_be_durable_is_rejected_before_it_runs(twice, effects):
     model = Model("pay")
     agent = Agent("a", model=model)
     hosted = {"type": "mcp", "server_label": "shop", "require_approval": "always"}
+    skill = agents.Skill("refunds", description="Refunds.", markdown="Ask first.")
 
     class Growing(Agent):
         async def get_all_tools(self, run_context):
@@ -419,6 +420,9 @@ def test_what_cannot_be_durable_is_rejected_before_it_runs(twice, effects):
         "session": (agent, {"session": object()}),
         "conversation_id": (agent, {"conversation_id": "c"}),
         "MCP server": (agent.clone(mcp_servers=[object()]), {}),
+        "skill": (agent.clone(skills=[skill]), {}),
+        "plugin": (agent.clone(plugins=[agents.Plugin("shop", skills=(skill,))]), {}),
+        "lazy field": (agent.clone(tools=[agents.lazy(lambda: noting(effects, "pay"))]), {}),
         "hosted MCP tool": (agent.clone(tools=[agents.HostedMCPTool(hosted)]), {}),
         "LocalShellTool": (agent.clone(tools=[agents.LocalShellTool(effects.append)]), {}),
         "agent in the tool": (agent.clone(tools=[agent.as_tool("ask", "Asks.")]), {}),

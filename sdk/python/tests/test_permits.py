@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import dataclasses
-import json
 import os
 import subprocess
 import sys
@@ -15,11 +14,9 @@ import pytest
 from support import (
     both_modes,
     cli,
-    error,
     eventually,
     first,
     forever,
-    history,
     proxy,
     running,
 )
@@ -27,7 +24,6 @@ from support import (
 from holdfast_sdk import (
     Backoff,
     BudgetStatus,
-    ClusterError,
     Holdfast,
     JobFailedError,
     PauseKey,
@@ -671,46 +667,6 @@ def test_a_once_step_makes_no_calls(app, kind, result, call):
 
     with pytest.raises(JobFailedError, match="invalid_step: step 'pay' runs at most once"):
         result(job)
-
-
-@pytest.mark.parametrize("use", ["limit_keys", "estimate", "once", "budget"])
-def test_an_old_cluster_fails_the_attempt(app, kind, start, effects, use):
-    options = {"limit_keys": ["key"], "estimate": {"tokens": 1}, "once": True}
-
-    @app.job(kind, backoff=Backoff(60))
-    async def job(run: Run, _: None) -> None:
-        run._attempt.traced = False
-        with contextlib.suppress(BaseException):
-            if use == "budget":
-                run.spawn("child", "other", None, budget={"tokens": 1})
-            else:
-                await run.step("a", effects.append, "a", **{use: options[use]})
-
-    submitted = start(job)
-    assert eventually(lambda: app.sync.get(submitted).error_code) == "unsupported"
-    assert (app.sync.get(submitted).state, effects) == ("running", [])
-
-
-def test_an_old_cluster_drops_usage(app, kind, cluster, start, caplog):
-    @app.job(kind)
-    async def job(run: Run, _: None) -> None:
-        run._attempt.traced = False
-        await run.step("a", spend, run, 5)
-
-    submitted = start(job)
-    app.sync.result(submitted, timeout=20)
-    assert "usage" not in json.dumps(history(cluster.addrs[0], submitted.id))
-    assert "the usage of 'a' is not counted" in caplog.text
-
-
-def test_a_node_that_does_not_know_budgets_is_unsupported(cluster):
-    status, rejection = error(400, "InvalidArgument")
-    rejection["message"] = "jobs[0].budget: unknown field"
-    with (
-        proxy(cluster.urls[0], intercept=lambda *_: (status, rejection)) as url,
-        pytest.raises(ClusterError, match="Unsupported: the node is too old for budgets"),
-    ):
-        Holdfast(url).sync.submit("kind", None, budget={"tokens": 1})
 
 
 BAD_AMOUNTS = [

@@ -1,31 +1,41 @@
-"""Applications keep the SDK's objects in caches and sessions, which outlast an upgrade."""
+"""Applications keep the SDK's objects in caches, and pass its errors between processes."""
 
-import gzip
 import pickle
-import subprocess
-import sys
-from pathlib import Path
+from dataclasses import MISSING, fields, is_dataclass
 
 import pytest
-from pickle_samples import LARGE_INPUT, sample_of
 
 import holdfast_sdk
+from holdfast_sdk import StepError, StreamChunk, Submission, Transcript
+
+EXPORTED = [getattr(holdfast_sdk, name) for name in holdfast_sdk.__all__]
+RECORDS = [each for each in EXPORTED if is_dataclass(each) and each is not Submission]
 
 
-def pickles_of(release):
-    path = Path(__file__).parent / f"testdata/pickles/{release}.pickle.gz"
-    return gzip.decompress(path.read_bytes())
+def copy_of(value):
+    return pickle.loads(pickle.dumps(value))
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
-def test_the_objects_of_a_release_load(app, release):
-    loaded = pickle.loads(pickles_of(release))
-    (job,) = app.sync.submit_many([loaded.pop("Submission")])
-    assert app.sync.get(job).input == LARGE_INPUT
-    assert str(loaded.pop("Transcript")) == "text"
-    assert loaded == {name: sample_of(getattr(holdfast_sdk, name)) for name in loaded}
+@pytest.mark.parametrize("cls", RECORDS)
+def test_a_record_survives_pickling(cls):
+    required = [each for each in fields(cls) if each.default is each.default_factory is MISSING]
+    sample = cls(**{each.name: each.name for each in required})
+    assert copy_of(sample) == sample
 
 
-def test_a_pickle_loads_before_the_sdk_is_imported():
-    command = [sys.executable, "-c", "import pickle, sys; pickle.load(sys.stdin.buffer)"]
-    subprocess.run(command, input=pickles_of("0.4.0"), check=True)
+def test_a_submission_keeps_its_large_input(app, kind):
+    large = "x" * (1 << 20)
+    (job,) = app.sync.submit_many([copy_of(Submission(kind, large))])
+    assert app.sync.get(job).input == large
+
+
+def test_a_transcript_keeps_its_text():
+    transcript = Transcript()
+    transcript.add(StreamChunk("text", "source", False, False, "cursor"))
+    assert str(copy_of(transcript)) == "text"
+
+
+def test_an_error_keeps_its_fields():
+    error = copy_of(StepError("path", "code", "message"))
+    assert type(error) is StepError
+    assert (error.path, error.code, error.message) == ("path", "code", "message")

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 
 import pytest
 from pydantic import BaseModel, Field
-from support import error, eventually, history, proxy
+from support import eventually, proxy
 
 from holdfast_sdk import ClusterError, Holdfast, JobFailedError
 from holdfast_sdk._jobs.prompts import difference
@@ -243,24 +243,6 @@ def test_a_type_without_a_schema_can_still_be_asked_for(app, kind, start, asked)
 
     question = asked(start(job))
     assert (question.title, question.payload, question.schema) == ("", None, None)
-
-
-def test_an_older_cluster_gets_only_a_question_without_a_prompt(cluster, app, kind, start, asked):
-    @app.job(kind)
-    async def job(run, _):
-        run._attempt.traced = False
-        await run.ask("plain", bool, timeout=600)
-        await run.ask("titled", bool, timeout=600, title="Refund?")
-
-    submitted = start(job)
-    app.sync.answer(asked(submitted), True)
-    eventually(lambda: app.sync.get(submitted).error_code == "unsupported")
-    assert not any("prompt" in entry for entry in history(cluster.addrs[0], submitted.id))
-    with (
-        proxy(cluster.urls[0], intercept=lambda *_: error(404, "Unsupported")) as url,
-        pytest.raises(ClusterError, match=r"Unsupported.*upgrade the cluster"),
-    ):
-        list(Holdfast(url).sync.questions())
 
 
 def test_listing_follows_an_empty_page(cluster, kind):

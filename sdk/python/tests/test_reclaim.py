@@ -55,26 +55,6 @@ def test_a_restarted_worker_resumes_the_job_of_its_predecessor(cluster, app, kin
             assert app.sync.result(job, timeout=20) == "resumed"
 
 
-@pytest.mark.parametrize(
-    "message", ["worker.liveness: unknown field", "this node does not know field 10 of JobWorker"]
-)
-def test_an_old_node_costs_one_warning(cluster, kind, caplog, message):
-    def reject(method, request):
-        if method == "ReclaimJobs":
-            return 404, {"code": "Unsupported", "message": "unknown method", "definite": True}
-        if b'"liveness"' in request:
-            return 400, {"code": "InvalidArgument", "message": message, "definite": True}
-        return None
-
-    with proxy(cluster.urls[0], intercept=reject) as url:
-        app = Holdfast(url)
-        job = app.job(kind)(lambda run, _: 1)
-        with running(app, reclaim=True):
-            assert app.sync.execute(job, None) == 1
-    assert caplog.text.count("reclaim needs Holdfast 0.7") == 1
-    assert "failed to poll" not in caplog.text
-
-
 def test_no_liveness_is_sent_by_default(cluster, kind):
     requests = []
     with proxy(cluster.urls[0], lambda _, request, __: requests.append(request)) as url:

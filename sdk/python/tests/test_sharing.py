@@ -9,7 +9,6 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import aiohttp
 import pytest
 from support import error, eventually, proxy, running
 
@@ -98,15 +97,9 @@ def test_a_burst_of_executes_wakes_the_io_thread_after_its_last_call(app, double
     assert events[:4] == ["call", "call", "call", "wake"]
 
 
-@pytest.mark.parametrize("target", [(time, "monotonic"), (aiohttp.ClientSession, "_request")])
-def test_calls_go_alone_under_a_mock(behind, requests, kind, monkeypatch, target):
-    original = getattr(*target)
-
-    @functools.wraps(original)
-    def mock(*args, **kwargs):
-        return original(*args, **kwargs)
-
-    monkeypatch.setattr(*target, mock)
+def test_calls_go_alone_under_a_mocked_clock(behind, requests, kind, monkeypatch):
+    original = time.monotonic
+    monkeypatch.setattr(time, "monotonic", functools.wraps(original)(lambda: original()))
     app = behind()
     together(app.submit(kind, 1), app.submit(kind, 2))
     assert sizes(requests) == [1, 1]
@@ -247,18 +240,8 @@ def test_an_unknown_outcome_stays_indefinite(behind, kind, response):
     assert [(each.code, each.definite) for each in errors] == [("PermissionDenied", False)] * 2
 
 
-@pytest.mark.parametrize(
-    "rejection",
-    [
-        (
-            400,
-            {"code": "InvalidArgument", "message": "independent: unknown field", "definite": True},
-        ),
-        error(501, "Unsupported"),
-        (404, "unknown path"),
-    ],
-)
-def test_an_older_node_or_a_proxy_gets_lone_calls(behind, requests, double, rejection):
+@pytest.mark.parametrize("rejection", [error(501, "Unsupported"), (404, "unknown path")])
+def test_calls_go_alone_after_a_shared_request_is_rejected(behind, requests, double, rejection):
     app = behind(lambda _, request: is_shared(request) and rejection)
     for _ in range(2):
         jobs = together(app.submit(double, 1), app.submit(double, 2))

@@ -9,7 +9,7 @@ import threading
 
 import anyio
 import pytest
-from support import error, eventually, forever, pass_time, proxy, running
+from support import eventually, forever, pass_time, proxy, running
 
 from holdfast_sdk import Holdfast, SyncRun
 from holdfast_sdk._engine import leftovers as _leftovers
@@ -285,23 +285,6 @@ def test_a_step_that_the_handler_has_canceled_does_not_start_again(app, kind):
         app.sync.signal(submitted, "go", True)
         app.sync.result(submitted, timeout=10)
     assert starts == [1]
-
-
-def test_a_worker_with_versions_waits_for_the_upgrade_of_a_node(cluster, kind):
-    rejected = []
-
-    def as_an_old_node(method, request):
-        if b"handler_versions" in request and len(rejected) < 2:
-            rejected.append(method)
-            return error(400, "InvalidArgument")
-        return None
-
-    with proxy(cluster.urls[0], intercept=as_an_old_node) as url:
-        app = Holdfast(url)
-        job = app.job(kind, version=3)(lambda run, _: run.handler_version)
-        with running(app):
-            assert app.sync.result(app.sync.submit(job, None), timeout=10) == 3
-    assert rejected == ["PollJobs"] * 2
 
 
 @pytest.mark.parametrize(("version", "workers"), [(None, 1), (1, 2)])

@@ -9,7 +9,7 @@ from pydantic.dataclasses import dataclass
 
 from holdfast_sdk import Backoff, JobDefinition, JobFailedError, Run
 from holdfast_sdk._jobs.journal import idempotency_key
-from holdfast_sdk._values.codec import decode, encode, loads
+from holdfast_sdk._values.codec import decode, dumps, encode, loads
 
 
 class Payment(BaseModel, strict=True):
@@ -139,6 +139,20 @@ def test_an_integer_that_python_cannot_parse_spoils_only_its_value():
     assert decode(exact, int) == 2**53 + 1
     with pytest.raises(ValueError):  # noqa: PT011
         decode(huge, int)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        b'"\\ud800 \xc3\xa9 \xf0\x9f\x98\x80"',
+        b"[" * 500 + b"]" * 500,
+        b'{"z":[1.0,-0.0,1e+22,0.1],"a":18446744073709551617}',
+        b'["\\udc00",%b]' % (b"9" * 4000),
+    ],
+    ids=["lone surrogate", "deep", "numbers", "long integer"],
+)
+def test_parsed_json_is_written_back_unchanged(text):
+    assert dumps(loads(text)) == text
 
 
 def test_a_signal_of_another_type_is_skipped(app, kind, start):

@@ -1,11 +1,11 @@
-"""A worker with workflows keeps serving its plain kinds until the cluster can start them."""
+"""The polls of a worker that has both workflows and plain kinds."""
 
 import concurrent.futures
 
 import pytest
-from support import Nodes, eventually, proxy
+from support import error, proxy
 
-from holdfast_sdk import Holdfast
+from holdfast_sdk import ClusterError, Holdfast, Worker
 from holdfast_sdk._leasing.leases import Leases
 from holdfast_sdk._runtime import io
 
@@ -22,47 +22,24 @@ def poll(leases, without=()):
     return [lease.job["kind"] for lease in leased]
 
 
-def test_workflows_start_once_the_format_is_raised(tmp_path, caplog):
-    with Nodes(tmp_path, 1, "--hold-format", "4") as nodes:
-        app = Holdfast(nodes.http)
-        app.sync.submit("flow", None)
-        app.sync.submit("plain", None)
-        leases = leases_of(app, ["plain"], "flow")
-        assert poll(leases) == ["plain"]
-        assert poll(leases, without=["plain"]) == []
-        assert caplog.text.count("cannot start workflows (flow)") == 1
-
-        nodes.kill(0)
-        nodes.flags = ()
-        nodes.start(0)
-        assert eventually(lambda: poll(leases)) == ["flow"]
+def test_a_poll_leaves_out_a_stalled_kind_of_either_sort(app, kind):
+    flow = f"{kind}-flow"
+    leases = leases_of(app, [kind], flow)
+    app.sync.submit(kind, None)
+    assert poll(leases, without=[kind]) == []
+    app.sync.submit(flow, None)
+    assert poll(leases, without=[flow]) == [kind]
+    assert poll(leases, without=[kind]) == [flow]
 
 
-@pytest.mark.parametrize(
-    ("code", "message"),
-    [
-        ("InvalidArgument", "worker.workflows: unknown field"),
-        ("Unsupported", "this node does not know field 9 of JobWorker"),
-    ],
-    ids=["direct", "forwarded"],
-)
-def test_a_node_of_0_4_0_rejects_workflows(cluster, kind, caplog, code, message):
-    upgraded, flow = False, f"{kind}-flow"
-
-    def reject(method, request):
-        if b'"workflows"' in request and not upgraded:
-            return 400, {"code": code, "message": message, "definite": True}
-        return None
-
-    with proxy(cluster.urls[0], intercept=reject) as url:
+def test_a_worker_whose_first_poll_is_rejected_fails_on_startup(cluster, kind):
+    rejection = error(400, "InvalidArgument")
+    with proxy(cluster.urls[0], intercept=lambda *_: rejection) as url:
         app = Holdfast(url)
-        app.sync.submit(flow, None)
-        app.sync.submit(kind, None)
-        assert poll(leases_of(app, [], flow)) == []
-        leases = leases_of(app, [kind], flow)
-        assert poll(leases) == [kind]
-        assert "upgrade all nodes" in caplog.text
 
-        upgraded = True
-        assert poll(leases, without=[flow]) == []
-        assert poll(leases) == [flow]
+        @app.workflow(kind, version=1)
+        async def flow(run, _):
+            pass
+
+        with pytest.raises(ClusterError, match="InvalidArgument"):
+            Worker(app).run()

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import pytest
-from support import cli, error, eventually, failure, forever, proxy
+from support import cli, eventually, failure, forever
 
 from holdfast_sdk import Backoff, ClusterError, Holdfast, PermanentError, StepError
 from holdfast_sdk.testing import Cluster
@@ -581,16 +581,3 @@ def test_rerun_needs_a_list_of_names(app):
         app.sync.continue_job("job", rerun=[])
     with pytest.raises(TypeError, match="list of names"):
         app.sync.continue_job("job", rerun="pay *")
-
-
-def test_an_older_node_rejects_only_a_continue_with_names(cluster):
-    def old_node(method, request):
-        status, rejection = error(400, "InvalidArgument")
-        return b"rerun" in request and (status, rejection | {"message": "how.rerun: unknown field"})
-
-    with proxy(cluster.urls[0], intercept=old_node) as url:
-        app = Holdfast(url)
-        with pytest.raises(ClusterError, match="Unsupported: the node is too old for rerun"):
-            app.sync.continue_job("missing", rerun=["pay"])
-        with pytest.raises(ClusterError, match="NotFound"):
-            app.sync.continue_job("missing")

@@ -1,6 +1,5 @@
 """Durable background jobs on Holdfast, with retries, cron schedules and checkpointed steps."""
 
-from . import _pickles
 from ._client.client import Submission, SyncClient
 from ._client.limits import LimitStatus, Pause
 from ._client.listing import QueueStatus
@@ -74,5 +73,3 @@ __all__ = [
     "outside_workflow",
     "quiet_in_replay",
 ]
-
-_pickles.register_former_modules()

@@ -18,8 +18,8 @@ _MAX_TEXT_BYTES = 4096
 _MAX_CAUSES = 1000
 _DEFAULT_PAUSE_MS = 5000
 _MAX_PAUSE_MS = 3_600_000
-# A worker with other code may be able to replay the job, a store, database or proxy can be
-# repaired, and a cluster can be upgraded.
+# A worker with other code may be able to replay the job, and a store, database or proxy can be
+# repaired.
 _RETRIED_FAILURES = (
     codes.DATABASE_UNAVAILABLE,
     codes.HANDLER_FAILED,
@@ -29,7 +29,6 @@ _RETRIED_FAILURES = (
     codes.REQUEST_REFUSED,
     codes.REQUEST_TOO_LARGE,
     codes.STEP_CHANGED,
-    codes.UNSUPPORTED,
     codes.VALUE_LOST,
 )
 

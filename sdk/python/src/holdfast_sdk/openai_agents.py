@@ -191,6 +191,11 @@ class _Copies:
         agent = getattr(agent, _ORIGINAL, agent)  # it may be the `last_agent` of another run
         if id(agent) in self._agents:
             return self._agents[id(agent)]
+        if agent._lazy_config:  # its loaders would replace the durable tools
+            reject(f"a lazy field of agent {agent.name!r}", "pass the loaded value instead")
+        if agent.skills or agent.plugins:
+            advice = "use instructions and function tools"
+            reject(f"a skill or plugin of agent {agent.name!r}", advice)
         if agent.mcp_servers:
             reject(f"the MCP server of agent {agent.name!r}", "call it from a function tool")
         stops = agent.tool_use_behavior != "run_llm_again" and not callable(agent.tool_use_behavior)
@@ -239,7 +244,8 @@ def _has_callback(target: Handoff[Any, Any]) -> bool:
     """`agents.handoff` keeps `on_handoff` only in a closure. Any other function is the user's."""
     match getattr(target.on_invoke_handoff, "args", None):
         case [function] if inspect.isfunction(function):
-            return inspect.getclosurevars(function).nonlocals.get("on_handoff", True) is not None
+            if invoke := inspect.getclosurevars(function).nonlocals.get("invoke_callback"):
+                return inspect.getclosurevars(invoke).nonlocals.get("on_handoff", True) is not None
     return True
 
 

@@ -261,7 +261,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     def _check_added(self, where: Where, toolset: AbstractToolset[AgentDepsT]) -> None:
         """The calls of a toolset that is added to a run are no steps, so a replay repeats them.
 
-        A job of 0.3.0 may need that, as for a tool that fills a list or has steps of its own.
+        A job without a version may need that, as for a tool that has steps of its own.
         """
         strict: Any = copy.copy(self)
         strict.engine_spec = dataclasses.replace(
@@ -324,7 +324,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             with own_scope(self.name), metrics:
                 result = await super().wrap_run(ctx, handler=handler)
         except (UsageLimitExceeded, UnexpectedModelBehavior) as error:
-            # An older job may rely on its retries to outlast a deploy.
+            # Without a version or budget, a job may rely on its retries to outlast a deploy.
             if where and has_version_or_budget(where) and not isinstance(error, ModelAPIError):
                 # As a cause, it decides the failure, and the handler can still catch the error.
                 raise error from PermanentError(type(error).__name__, str(error))

@@ -109,7 +109,7 @@ class Cluster:
             "http-port": ports[self._nodes],
             "data-dir": resources.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-")),
         }
-        if self._time_skipping:  # older servers do not know the flag
+        if self._time_skipping:
             flags["time-skipping"] = "true"
         arguments = [f"--{name}={value}" for name, value in flags.items()]
         arguments += [f"--answer-as={name}" for name in self._answer_as]

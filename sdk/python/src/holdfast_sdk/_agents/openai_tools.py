@@ -277,7 +277,7 @@ class _Calls:
         attempt = host_of(current_position())
         message = "job %s: tool %r failed; its model gets the error"
         log.warning(message, attempt.lease.job_id, self._tool.name, exc_info=error)
-        if attempt.recording.tracebacks and attempt.lease.job.get("traceback_hint"):
+        if attempt.recording.tracebacks:
             hints["traceback"] = traceback_of(error) or truncate(text_of(error))
 
     def _error_output(self, text: str) -> str:

@@ -135,8 +135,8 @@ class ToolCall:
 def _request_name(where: Position, own: str, hints: Message, always_streams: bool) -> str:
     """Pydantic AI names a request after whether it is streamed, so it has two possible records.
 
-    A worker of 0.3.0 counts each name apart, and may resume any job that is not strict. Such a job
-    therefore keeps the names with which it has begun.
+    The journal of a job that is not strict counts each name apart, so such a job keeps the names
+    with which it has begun.
     """
     names, attempt = names_in(where), attempt_of(where.frame)
     plain = unstreamed(own)

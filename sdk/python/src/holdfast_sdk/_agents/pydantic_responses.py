@@ -23,7 +23,7 @@ _marking: WeakKeyDictionary[object, dict[str, set[str]]] = WeakKeyDictionary()
 
 
 def has_version_or_budget(where: Where) -> bool:
-    """A job of 0.3.0 has neither, so what has worked in that release must work in such a job."""
+    """Only such a job has opted in to the checks that can fail it."""
     job = host_of(where).lease.job
     return bool(job.get("handler_version") or job.get("budgeted"))
 

@@ -123,7 +123,7 @@ def report_usage(usage: Mapping[str, int]) -> None:
     inside = locate()
     if isinstance(inside, workflow.Position):
         run_at(inside).report_usage(**usage)
-    elif inside and inside.frame.meter and attempt_of(inside.frame).traced:
+    elif inside and inside.frame.meter:
         inside.frame.meter.report(usage)
 
 

@@ -15,7 +15,7 @@ from .records import Where
 # A task waits for a `def` tool in this call, or through it in ANYIO_THREAD_CALL. If a release
 # renames one, a cancellation no longer waits for the tool.
 _EXECUTOR_CALL = "pydantic_ai._utils.run_in_executor"
-# Newer versions of AnyIO wait in these, instead of awaiting the thread directly.
+# AnyIO waits in these, instead of awaiting the thread directly.
 _WAIT_CALLS = ["asyncio.tasks.wait", "asyncio.tasks._wait"]
 # The calls in which the OpenAI Agents SDK waits for a `def` tool.
 _OPENAI_CALLS = ["agents.tool._on_invoke_tool_impl", "asyncio.threads.to_thread"]
@@ -144,7 +144,7 @@ def _awaited_thread(task: asyncio.Task[Any]) -> asyncio.Future[Any] | None:
 
 
 def _abandon_thread(task: asyncio.Task[Any]) -> None:
-    """Lets a canceled task leave its `def` tool. Newer versions of AnyIO would wait for it."""
+    """Lets a canceled task leave its `def` tool. AnyIO would wait for the tool."""
     frames = dict(calls_of(task))
     if _EXECUTOR_CALL in frames and ANYIO_THREAD_CALL in frames:
         future = frames[ANYIO_THREAD_CALL].f_locals.get("future")

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 from .._runtime.io import log
 
-PYDANTIC_AI = "pydantic-ai-slim 2.82"
-OPENAI_AGENTS = "openai-agents 0.30"
+PYDANTIC_AI = "pydantic-ai-slim 2.86"
+OPENAI_AGENTS = "openai-agents 0.32"
 
 
 @contextmanager

@@ -125,7 +125,7 @@ class Client:
         return self._connect()
 
     @property
-    def sync(self) -> "SyncClient":  # noqa: UP037 - as released
+    def sync(self) -> SyncClient:
         """The same calls for code without an event loop."""
         return SyncClient(self)
 
@@ -296,7 +296,7 @@ class Client:
 
         Waiters get it in the order of their arrival, and keep waiting during an outage. It also
         excludes the other tasks and threads of this program, and is not reentrant. Locks and jobs
-        share one set of IDs, so give the name a prefix, such as "locks/". It needs Holdfast 0.7.
+        share one set of IDs, so give the name a prefix, such as "locks/".
         """
         return Lock(self._registry, name, options)
 
@@ -365,11 +365,6 @@ class Client:
                 job = await self._call("SignalOrSubmitJob", job=spec, name=name, value=data)
                 break
             except ClusterError as error:
-                if error.code == "Unsupported":  # a node of 0.3.0 reports only an unknown method
-                    newer = spec.keys() & {"cancel_over_budget", "lock_budget", "on_failure"}
-                    what, format = (min(newer), 5) if newer else ("signal_or_submit", 4)
-                    message = f"{what} needs storage format {format}: upgrade the cluster"
-                    raise ClusterError(error.code, message, error.definite) from error
                 if error.code != "Busy" or io.now() >= deadline:
                     raise
             await asyncio.sleep(next(delays))
@@ -395,13 +390,7 @@ class Client:
         self, wanted: Message, token: str
     ) -> tuple[list[OpenQuestion], str | None]:
         """Returns a page, which may be empty, and the token of the next one if there is any."""
-        try:
-            page = await self._call("ListQuestions", filter=wanted, page={"token": token})
-        except ClusterError as error:
-            if error.code != "Unsupported":
-                raise
-            message = "the node is too old to list questions: upgrade the cluster"
-            raise ClusterError(error.code, message, error.definite) from error
+        page = await self._call("ListQuestions", filter=wanted, page={"token": token})
         return list(map(open_question_of, page["questions"])), page["next_page_token"] or None
 
     @overload

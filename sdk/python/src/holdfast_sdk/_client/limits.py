@@ -78,7 +78,6 @@ class Limits:
         """Sets the limits that are given. Running jobs are not affected.
 
         An omitted limit is unchanged, or follows the prefix that has applied to the key so far.
-        Omitting `concurrency` or `rate` needs storage format 4.
         """
         target, limit = _target(key, each), _limit_fields(limits)
         if "concurrency" not in limits:

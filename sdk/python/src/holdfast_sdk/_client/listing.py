@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal, TypedDict, get_args
 
-from .._errors import ClusterError
 from .._jobs.amounts import valid_flag
 from .._jobs.job import Job, job_of
 from .._jobs.options import JobDefinition, definition_of
@@ -92,7 +91,7 @@ def list_jobs(registry: Registry, wanted: JobFilter, result_type: Any) -> Listin
     phase, order, limit = wanted.get("phase"), wanted.get("order"), wanted.get("limit")
 
     def jobs_of(page: Message) -> list[Job[Any]]:
-        records = [each for each in page["records"] if not phase or _phase_of(each) == phase]
+        records = [each for each in page["records"] if not phase or each["view"]["phase"] == phase]
         return [job_of(job_message(record), result_type) for record in records]
 
     request = {"filter": _registry_filter(wanted)}
@@ -141,12 +140,6 @@ def _bound(name: str, time: object) -> int:
     if not isinstance(time, datetime) or time.utcoffset() is None:
         raise TypeError(f"{name} must be a datetime with a time zone, not {time!r}")
     return max(1, round(time.timestamp() * 1000))  # 0 would mean no bound
-
-
-def _phase_of(record: Message) -> str:
-    if "view" not in record:
-        raise ClusterError("Unsupported", "the node is too old to report phases: upgrade it")
-    return str(record["view"]["phase"])
 
 
 def job_message(record: Message) -> Message:

@@ -16,7 +16,7 @@ from .._errors import ClusterError, LockLostError
 from .._jobs.amounts import valid_flag
 from .._jobs.options import check_options
 from .._leasing.lock_holder import Holder
-from .._leasing.lock_wait import LockRequest, too_old
+from .._leasing.lock_wait import LockRequest
 from .._runtime import io
 from .._runtime.io import log
 from .._transport.registry import Listing, Registry
@@ -268,19 +268,8 @@ def _status_of(lock: Message) -> LockStatus:
     )
 
 
-class _LockRegistry(Registry):
-    async def read(self, method: str, **request: object) -> Message:
-        try:
-            return await super().read(method, **request)
-        except ClusterError as error:
-            if error.code != "Unsupported" or self.transport.checking:
-                raise
-            raise too_old(error) from error
-
-
 def lock_listing(registry: Registry, name: str, prefix: str, held: bool) -> Listing[LockStatus]:
     request = {"filter": {"name": name, "prefix": prefix, "held": valid_flag("held", held)}}
-    registry = _LockRegistry(registry.transport, registry.timeout)
     return Listing(registry, "ListLocks", request, lambda page: [*map(_status_of, page["locks"])])
 
 

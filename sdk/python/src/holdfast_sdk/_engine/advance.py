@@ -326,14 +326,14 @@ class Advancer:
             return False
         # A cleanup has to learn of the results, and a wait may be awaited again.
         steps = all(attempt.journal.calls[path].get("type") == "step" for path in overtaken)
-        repeatable = steps and attempt.traced and not attempt.cancel_requested
+        repeatable = steps and not attempt.cancel_requested
         unwinding = any(frame.interrupted for frame in attempt.frames())
         return not repeatable or (overtaken == given_up and not unwinding)
 
     def avoids_restart(self) -> bool:
         """Reports whether a restart would await or repeat a step, and a replay can do without."""
         attempt = self._attempt
-        return attempt.traced and not attempt.cancel_requested and attempt.step_in_flight()
+        return not attempt.cancel_requested and attempt.step_in_flight()
 
     def _has_lost_race(self, path: str) -> bool:
         """A restart would only cancel such a call again. A task with a timeout lives on instead."""

@@ -181,7 +181,7 @@ class Attempt(AttemptState):
                     self.advancer.deferred.clear()  # no replay will need them
                 await self._report_unread_signals()
                 undelivered = self.unread.undelivered(self.root)
-            if undelivered and self.traced:
+            if undelivered:
                 outcome = outcome | {"undelivered": undelivered}
             self.closed = True
             if has_records:
@@ -294,7 +294,7 @@ class Attempt(AttemptState):
                 log.warning(
                     "job %s: %s failed: %s", self.lease.job_id, what, message, exc_info=trace
                 )
-            if self.traced and self.recording.tracebacks and (text := traceback_of(error)):
+            if self.recording.tracebacks and (text := traceback_of(error)):
                 failure["traceback"] = text
         elif members_of(error) and is_unexpected(error):
             self._log_ignored(error, "together with a snooze")

@@ -106,8 +106,7 @@ def hold(
 
 def cleanup_mark(attempt: Attempt) -> Message:
     """Returns the fields for the record of a step or child that begins now."""
-    marked = attempt.traced and attempt.cancel_reason is not None
-    return {"cleanup": True} if marked else {}
+    return {} if attempt.cancel_reason is None else {"cleanup": True}
 
 
 def give_up(

@@ -56,7 +56,7 @@ class Continuation:
         return not any(map(self._journal.is_unreached, recent))
 
     def is_due(self) -> bool:
-        return self._attempt.traced and self.caught_up() and self._is_long()
+        return self.caught_up() and self._is_long()
 
     def _is_long(self) -> bool:
         for path, call in self._journal.calls.items():
@@ -75,9 +75,6 @@ class Continuation:
         if where.item:
             problem = "the call is inside an item of run.map: make it after the map has returned"
             attempt.abort(where, codes.INVALID_STEP, f"cannot continue as new: {problem}")
-        if not attempt.traced:
-            message = "continue_as_new needs storage format 4: upgrade the cluster"
-            attempt.abort(where, codes.UNSUPPORTED, message)
         try:
             data = self._encode(input)
         except Exception as error:

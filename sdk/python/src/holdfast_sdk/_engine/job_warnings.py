@@ -25,5 +25,5 @@ class JobWarnings:
         if attempt.kind.is_news(job_id, code, place):
             log.warning("job %s: %s: %s", job_id, code, message)
         # An earlier attempt may have failed to store it, and the node ignores a repeat.
-        if attempt.traced and not attempt.closed:
+        if not attempt.closed:
             self._advancer.record({"warning": {"code": code, "message": truncate(message)}})

@@ -101,9 +101,8 @@ class Output(TextQueue):
                 (self._hold if self._ahead and not frame.caller else self._queue)(piece)
 
     def _handler_source(self) -> str:
-        """A worker of 0.3.0 goes by the first number, and another language by the second."""
-        counted = self._attempt.traced and self._named_calls
-        return f"/{self._calls}@{self._named_calls}" if counted else f"/{self._calls}"
+        """A worker in another language goes by the second number."""
+        return f"/{self._calls}@{self._named_calls}" if self._named_calls else f"/{self._calls}"
 
     def _hold(self, piece: Piece) -> None:
         self._held.append(piece)

@@ -47,7 +47,7 @@ class Replay:
         foreign: bool = False,
         deadline: bool = False,
     ) -> None:
-        if not self._attempt.traced or frame.returned:
+        if frame.returned:
             return
         if frame.unnoted:
             self._attempt.after_strike(frame)
@@ -82,7 +82,7 @@ class Replay:
         return True
 
     def _happen(self, frame: Frame, event: Event) -> None:
-        if self._attempt.traced and not self._attempt.halted:
+        if not self._attempt.halted:
             frame.order.happen(event)
             frame.active_ms = max(frame.active_ms, event.at_ms)
             if not frame.order.disordered:
@@ -133,7 +133,7 @@ class Replay:
         return not self._attempt.strict and name_of(event.path) in self._attempt.kind.absent
 
     def is_untraced(self, call: CallState) -> bool:
-        """Reports whether an older worker has recorded the outcome."""
+        """Reports whether the outcome has no events, as in a journal of 0.3.0 or earlier."""
         order = call.where.frame.order
         return call.was_done and not order.knows(call.origin) and not order.knows(call.path)
 

@@ -182,12 +182,9 @@ class BaseRun(Generic[NextInput]):
 
     def _count_usage(self, meter: Meter, usage: Mapping[str, int]) -> None:
         attempt, path = self._attempt, meter.path
-        if not attempt.traced:
-            problem = "the cluster needs storage format 4"
-        elif not meter.report(usage) or attempt.lease.released:
-            problem = "it was reported after the step had ended, or its job was suspended"
-        else:
+        if meter.report(usage) and not attempt.lease.released:
             return
+        problem = "it was reported after the step had ended, or its job was suspended"
         attempt.warn(codes.USAGE_DROPPED, f"the usage of {path!r} is not counted: {problem}", path)
 
     def stream(self, name: str) -> io.TextIOBase:
@@ -329,7 +326,7 @@ class Run(BaseRun[NextInput], metaclass=ABCMeta):
 
         The console draws a form from `schema`, which defaults to the JSON Schema of `returns`.
         With `validate`, the cluster rejects an answer that does not match it. With `approvers`,
-        such as ["group/corp/finance"], only they may answer. That needs TLS and format 5 (OIDC: 6).
+        such as ["group/corp/finance"], only they may answer. That needs TLS.
         """
         attempt, where = self._attempt, self._where
         prompt = Prompt(title, payload, schema, valid_flag("validate", validate), approvers)
@@ -350,8 +347,7 @@ class Run(BaseRun[NextInput], metaclass=ABCMeta):
     async def should_continue_as_new(self, name: str) -> bool:
         """Reports whether the journal has 1,000 finished calls, or 2 MiB of their values.
 
-        It is a step with this name, so that a replay gets the same answer. It is always false on a
-        cluster without storage format 4, where the job could not continue.
+        It is a step with this name, so that a replay gets the same answer.
         """
         attempt, continuation = self._attempt, self._attempt.continuation
         recorded = attempt.journal.has(self._where.scope, name)
@@ -398,17 +394,14 @@ class Run(BaseRun[NextInput], metaclass=ABCMeta):
         attempt, where, definition = self._attempt, self._where, definition_of(job)
         tolerant = not attempt.versioned
         spec = job_spec(definition, input, options, warn=attempt.warn if tolerant else None)
-        if not attempt.journal.has(where.scope, name):  # an older worker may have spawned it
+        if not attempt.journal.has(where.scope, name):  # a recorded child is past these checks
             check_input(definition, input, spec, attempt.warn, tolerant)
             attempt.continuation.check_child(where, spec)
-            if not attempt.traced and spec.keys() & {"budget", "wait_for_budget"}:
-                message = f"child {name!r} has a budget, which needs storage format 4"
-                attempt.abort(where, codes.UNSUPPORTED, f"{message}: upgrade the cluster")
         spawn = {
             "job": spec,
             "detached": detached,
             "cleanup": compensating or (bool(where.cleanup) and attempt.cancel_requested),
-            **({"compensating": True} if compensating and attempt.traced else {}),
+            "compensating": compensating,
         }
         start = {"spawn": spawn, "after": attempt.journal.latest_failure}
         return Future(attempt, where, name, "child", definition.result_type, start)

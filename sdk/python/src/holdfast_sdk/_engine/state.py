@@ -40,10 +40,9 @@ class AttemptState(ABC):
         self.began = now()
         self.timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
         self.replay_timeout = min(delays.expiry, self.timeout / 8)
-        self.traced: bool = lease.job.get("traced", False)
-        self.strict: bool = self.traced and lease.job["strict"]
+        self.strict: bool = lease.job["strict"]
         self.versioned = bool(lease.job.get("handler_version"))
-        """Unlike `strict`, it never changes. Without it, what worked in 0.3.0 has to work."""
+        """Unlike `strict`, it never changes. Without it, most mistakes are only warnings."""
         self.journal = Journal()
         track_tasks(self.loop)
         self.tasks = Tasks()

@@ -73,13 +73,12 @@ async def step(
     where, path = claim(attempt, where, name, "step")
     if hints is None and attempt.replay.is_new(where.frame, path):  # no agent has called it
         dropped.note_canceled_step(attempt, where, path)
-    if attempt.traced:  # an older cluster would reject a version
-        attempt.kind.warn_if_unversioned()
+    attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
-        tolerant = not attempt.versioned and not backend  # 0.3.0 had no SQL steps
+        tolerant = not attempt.versioned and not backend
         data = encode(value, returns, large=True, warn=attempt.warn if tolerant else None)
-        verdict = check(value, data, returns, hinted=attempt.traced, versioned=attempt.versioned)
+        verdict = check(value, data, returns, hinted=True, versioned=attempt.versioned)
         if verdict.refused(attempt.strict) and not tolerant:
             raise ValueError(verdict.problem)
         if verdict.problem:
@@ -87,14 +86,14 @@ async def step(
                 codes.VALUE_CHANGED, f"the result of {path!r} changes: {verdict.problem}", path
             )
         fields = field_for("result", data)
-        if attempt.traced and (hints or verdict.hints):
+        if hints or verdict.hints:
             fields["hints"] = (hints or {}) | (verdict.hints or {})
         return fields
 
     async with Call(attempt, where, path) as call:
         if call.was_done:
             attempt.unread.note_skipped_step(path)
-        elif attempt.traced:
+        else:
             call.marks |= step_details(attempt.recording, options, args)
         body = _Body(function, args, success, shape_for(returns))
         if backend and not attempt.transport.checking:
@@ -163,7 +162,7 @@ def _with_valid_retries(attempt: Attempt, options: StepOptions) -> StepOptions:
     except (TypeError, ValueError, OverflowError) as error:
         if attempt.versioned:
             raise
-        # With 0.3.0, such a step works as long as it does not fail.
+        # The backoff matters only if the step fails.
         attempt.kind.warn_of_invalid_backoff(error)
         options = options.copy()
         del options["backoff"]
@@ -175,9 +174,6 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
     attempt, where = call.attempt, call.where
     journal, advancer = attempt.journal, attempt.advancer
     while not journal.done(path):
-        if needs and not attempt.traced:
-            message = f"step {path!r} has limit_keys, estimate or once, which need storage format 4"
-            attempt.abort(where, codes.UNSUPPORTED, f"{message}: upgrade the cluster")
         cleans_up = _may_clean_up(call, path)
         if not cleans_up and not await _prepare(call, path, body.row is not None):
             return
@@ -250,8 +246,7 @@ async def _run_once(
     attempt.slots.take(attempt)  # another branch may have lent it
     canceled = await _run(attempt, where, frame, body.function, body.args, options.get("timeout"))
     record["took_ms"] = max(1, frame.elapsed_ms())
-    if attempt.traced:
-        record |= attempt.unread.step_fields(frame)
+    record |= attempt.unread.step_fields(frame)
     if frame.error is None and not frame.told:
         await transactions.check_return(attempt, where, frame)
         # A thread that could not be interrupted has had its effect, so its result is recorded.
@@ -283,8 +278,6 @@ async def _run_once(
         elif not is_final(cause):
             attempt.replay.note_retry(frame)
         policy = {"retries": retries, **retry_policy(options)}
-        if not attempt.lease.job.get("traceback_hint"):  # a node of 0.4.0 would reject jitter
-            policy.pop("jitter", None)
         pause = pause_in(cause)
         record |= meter.settle(pause_fields(pause) if pause and frame.may_pause(pause.key) else {})
         advancer.record(record | {"failure": {"failure": failure, **policy}})
@@ -397,7 +390,7 @@ async def ask(
                 return await call.outcome(source=send_path)
             current = None
             with suppress(TypeError, ValueError):  # the next round then keeps the first one's
-                current = schema_message(prompt, annotation) if attempt.traced else None
+                current = schema_message(prompt, annotation)
             await call.wait([{"path": path}], {path: annotation}, prompt=current)
         return await call.outcome(annotation)
 
@@ -408,13 +401,9 @@ async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
     record: Message = {"path": path, "question": True}
     is_new = path not in attempt.journal.calls
     needs_prompt = is_new or (prompt.approvers is not None and not attempt.journal.done(path))
-    if needs_prompt and prompt and not attempt.traced:
-        message = f"question {path!r} has a title, payload, schema, validation or approvers"
-        advice = f"upgrade the cluster to storage format {6 if prompt.approvers else 4}"
-        attempt.abort(where, codes.UNSUPPORTED, f"{message}: {advice}")
     try:
         payload = encode_payload(prompt.payload)
-        if needs_prompt and attempt.traced:
+        if needs_prompt:
             record["prompt"] = prompt_message(prompt, payload, annotation)
     except (TypeError, ValueError) as error:
         attempt.abort(where, codes.INVALID_STEP, f"question {path!r}: {error}")

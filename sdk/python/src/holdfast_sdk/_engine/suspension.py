@@ -109,8 +109,6 @@ class Suspension:
         if attempt.tasks.proven_idle():
             return "proven"
         patient = now() - self._seen[1] < attempt.delays.patience
-        if not attempt.traced:
-            return "proven" if attempt.tasks.seem_idle() or not patient else None
         pausing = self._pauses and now() < attempt.deadline_for(self._seen[1])
         if patient and (pausing or self._loses_work()):
             return None
@@ -162,8 +160,6 @@ class Suspension:
         self.suspended_at = now()
         if step := self._attempt.tasks.busy_step():
             self._attempt.kind.warn_of_busy_step(step)
-        if not self._attempt.traced:
-            return
         if calls != self._calls:
             self._note_late()
         elif provisional and not self._attempt.halted:

@@ -153,7 +153,7 @@ class Tasks:
             return self._tracks(shielded)
         if not self._is_join(innermost_frame(task), proof):
             return False
-        # Newer versions of AnyIO wait for a thread as if for a task.
+        # AnyIO waits for a thread as if for a task.
         return ANYIO_THREAD_CALL not in dict(calls_of(task))
 
     def _is_join(self, join: FrameType | None, proof: bool) -> bool:

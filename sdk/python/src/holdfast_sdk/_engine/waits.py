@@ -111,8 +111,6 @@ class Future[T_co](metaclass=ABCMeta):  # noqa: B024 - workflows register their 
 
 def _next_wait(attempt: Attempt, frame: Frame, path: str, skip_recorded: bool = False) -> str:
     """Returns the path of the first wait that the function has not seen interrupted."""
-    if not attempt.traced:
-        return path
     number = frame.awaits.get(path, 1)
     while await_path(path, number) in frame.abandoned:
         number = frame.awaits[path] = number + 1
@@ -184,7 +182,7 @@ async def first_ready(
             await call.wait([{"path": path, "members": list(members)}], _signal_types(futures))
         await call.outcome()
     winner = members[attempt.journal.calls[path]["winner"]]
-    winner._selected = attempt.traced
+    winner._selected = True
     return winner
 
 

@@ -40,7 +40,6 @@ class Reader(Protocol):
 
     journal: Journal
     strict: bool
-    traced: bool
 
     @property
     def defaults(self) -> dict[str, Message]:
@@ -174,7 +173,7 @@ def _record(
             return leaf
     if len(dumps(pins)) > _MAX_RECORD_BYTES:
         del pins[len(varying) :]
-    if not attempt.traced or len(dumps(pins)) > _MAX_RECORD_BYTES:
+    if len(dumps(pins)) > _MAX_RECORD_BYTES:
         return next(iter(varying), None)
     attempt.record_defaults(path, {"parts": pins, "python": digests})
     return None

@@ -79,7 +79,7 @@ class Job[Out = Any]:
     questions: Sequence[Question]
     _result_type: Any = field(repr=False, compare=False)
     view: JobView | None = None
-    """A node of 0.3.0 reports none."""
+    """What the job is doing. Only `get` and `jobs` report it."""
     usage: Mapping[str, int] = field(default_factory=dict)
     """What the job's steps have been charged."""
     tree_usage: Mapping[str, int] = field(default_factory=dict)
@@ -94,10 +94,6 @@ class Job[Out = Any]:
     """The ID of the job that handles its failure, which the cluster creates shortly afterward."""
     failure_of: str | None = None
     """The ID of the job whose failure this one handles."""
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        """A pickle of 0.3.0 lacks these fields, whose defaults are not attributes of the class."""
-        vars(self).update({"usage": {}, "tree_usage": {}, **state})
 
 
 @dataclass(frozen=True)

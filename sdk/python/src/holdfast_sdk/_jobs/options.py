@@ -79,7 +79,7 @@ class JobOptions(TypedDict, total=False):
     """Cancels the job when reported usage overdraws its budget."""
     lock_budget: bool
     """Only an operator may raise the budget."""
-    on_failure: "FailureHandler | str"  # noqa: UP037 - as released
+    on_failure: FailureHandler | str
     """The handler, or its kind, that runs each time the job fails, times out or is abandoned."""
     unique_key: str
     """Allows one unfinished job of the kind with this key."""
@@ -138,7 +138,7 @@ def backoff_message(backoff: Backoff) -> Message:
 
 
 def control_fields(options: Mapping[str, object]) -> Message:
-    """Returns a JobSpec's budget and failure handler. Older nodes reject even empty fields."""
+    """Returns a JobSpec's budget and failure handler."""
     budget, handler = options.get("budget"), options.get("on_failure")
     fields = {
         "budget": budget is not None and valid_amounts("budget", budget),

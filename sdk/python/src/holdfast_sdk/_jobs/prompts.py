@@ -29,17 +29,13 @@ _ANY_SETS: frozenset[object] = frozenset({frozenset()})
 
 
 class Prompt(NamedTuple):
-    """The options of `ask`. It is false if the handler has given none."""
+    """The options of `ask`."""
 
     title: str = ""
     payload: object = None
     schema: Mapping[str, Any] | None = None
     validate: bool = False
     approvers: Sequence[str] | None = None
-
-    def __bool__(self) -> bool:
-        optional = self.payload, self.schema, self.approvers
-        return bool(self.title or self.validate) or any(each is not None for each in optional)
 
 
 def valid_approvers(names: object, option: str = "approvers") -> list[str] | None:

@@ -22,14 +22,10 @@ from .._values.codec import Message, dumps, milliseconds
 _MAX_HEARTBEAT_LEASES = 1000
 _IDLE_HEARTBEAT_SECONDS = 15
 _WARNING_SECONDS = 10
-_UPGRADE_WARNING_SECONDS = 60
 _RECALL_TRIES = 3
 # A poll that leaves out kinds is short, because their stall may end at any time.
 _PARTIAL_POLL_SECONDS = 1
 _MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied", "TooLarge")
-# How a node of 0.4.0 rejects workflows: in JSON, and in a request that a newer node has forwarded.
-_WORKFLOWS_UNKNOWN = ("worker.workflows: unknown field", "field 9 of JobWorker")
-_LIVENESS_UNKNOWN = ("worker.liveness: unknown field", "field 10 of JobWorker")
 _SWEEP_SECONDS = 10
 _REAP_SECONDS = 1
 """A worker's predecessor counts as alive until it has been reaped, so the second sweep is early."""
@@ -97,22 +93,12 @@ async def _post_report(url: str, report: Message) -> None:
             pass
 
 
-def _without_workflows(worker: Message) -> Message:
-    return {key: value for key, value in worker.items() if key != "workflows"}
-
-
-def _rejects_liveness(error: ClusterError) -> bool:
-    return any(text in error.message for text in _LIVENESS_UNKNOWN)
-
-
 class Leases:
     def __init__(
         self, transport: Transport, worker: Message, versions: list[Message], ttl: float
     ) -> None:
         self._transport, self._ttl = transport, ttl
-        self._worker = _without_workflows(worker)
-        self._workflows: list[Message] = worker.get("workflows", [])
-        self._upgrade_warned_at = float("-inf")
+        self._worker = worker
         self._versions = versions
         # A node that hangs must leave time to renew through another.
         self._timeout = min(5, ttl / 4)
@@ -120,8 +106,6 @@ class Leases:
         self._polled = False
         self._warned_at = float("-inf")
         self._per_heartbeat = _MAX_HEARTBEAT_LEASES
-        self.traced = False
-        """The cluster has storage format 4, so its nodes accept `hung` and `prefetch`."""
         self._reported_hung = self.hung = 0
         self.reclaims = False
         """The worker sends its liveness, and reports the dead workers on its host."""
@@ -135,10 +119,8 @@ class Leases:
     ) -> list[Lease]:
         """Leases jobs, which are renewed from then on. `stop` ends the wait."""
         worker = self._worker | {"kinds": [k for k in self._worker["kinds"] if k not in without]}
-        if versions := [each for each in self._versions if each["kind"] not in without]:
-            worker["handler_versions"] = versions
-        if workflows := [each for each in self._workflows if each["kind"] not in without]:
-            worker["workflows"] = workflows
+        worker["handler_versions"] = [v for v in self._versions if v["kind"] not in without]
+        worker["workflows"] = [w for w in self._worker["workflows"] if w["kind"] not in without]
         request = {
             "worker": worker,
             "poll_id": secrets.token_hex(16),
@@ -170,71 +152,26 @@ class Leases:
                 return await self._poll(request, request["wait_ms"] / 1000 + max(1, self._timeout))
             except ClusterError as error:
                 # Later on, the cause is more likely a credential that is about to be rotated.
-                misconfigured = error.code in _MISCONFIGURED and not self._polled
-                if misconfigured and not await self._awaits_upgrade(request):
+                if error.code in _MISCONFIGURED and not self._polled:
                     raise
                 self._warn("failed to poll for jobs", error)
-                if error.code == "InvalidArgument" and "prefetch" in request:  # a node of 0.3.0
-                    self.traced = False
-                    request["limit"] -= request.pop("prefetch")
                 delay = delay_after(error, delays)
             request = request | {"repeat": True}
             await asyncio.sleep(delay)
 
-    async def _awaits_upgrade(self, request: Message) -> bool:
-        """Reports whether a poll is rejected only for its versions, as by a node of 0.3.0."""
-        if not self._versions:
-            return False
-        worker = request["worker"].copy()
-        worker.pop("handler_versions", None)
-        probe = request | {"worker": worker, "repeat": True, "limit": 0, "wait_ms": 0}
-        try:
-            await self._send("PollJobs", probe, self._timeout)
-        except ClusterError as error:
-            return error.code not in _MISCONFIGURED
-        return True
-
     async def _send(self, method: str, request: Message, timeout: float) -> Message:
-        """Sends a request with the worker's liveness, unless a node of 0.6.0 rejects that."""
         if self.reclaims and (own := liveness.own()):
-            worker = request["worker"] | {"liveness": own}
-            try:
-                return await self._send_workflows(method, request | {"worker": worker}, timeout)
-            except ClusterError as error:
-                if not _rejects_liveness(error):
-                    raise
-                self._stop_reclaiming()
-        return await self._send_workflows(method, request, timeout)
-
-    async def _send_workflows(self, method: str, request: Message, timeout: float) -> Message:
-        """Sends a poll or heartbeat, and repeats it without workflows for a node of 0.4.0.
-
-        Every request tries them first, so that no job starts as a plain one after an upgrade.
-        """
+            request = request | {"worker": request["worker"] | {"liveness": own}}
         wait = request.get("wait_ms", 0) / 1000
-        try:
-            return await self._transport.send(method, dumps(request), timeout, wait)
-        except ClusterError as error:
-            if not any(text in error.message for text in _WORKFLOWS_UNKNOWN):
-                raise
-        worker = _without_workflows(request["worker"])
-        if worker["kinds"]:
-            body = dumps(request | {"worker": worker})
-            return await self._transport.send(method, body, timeout, wait)
-        # Such a node also rejects a worker without kinds, and can have no jobs for it.
-        await asyncio.sleep(wait)
-        return {"attempts": [], "statuses": [{"retry": True} for _ in request.get("leases", [])]}
+        return await self._transport.send(method, dumps(request), timeout, wait)
 
     async def _poll(self, request: Message, timeout: float) -> list[Lease]:
         requested_at = now()
         response = await self._send("PollJobs", request, timeout)
-        if "workflows" in request["worker"] and not response.get("workflows"):
-            self._warn_of_old_cluster()
         break_url = os.environ.get("HOLDFAST_BREAK", "")
         leases = [Lease(job, self._ttl, requested_at, break_url) for job in response["attempts"]]
         self._held.update(leases)
         self._polled = True
-        self.traced |= any(lease.job.get("traced", False) for lease in leases)
         return leases
 
     async def keep(self) -> None:
@@ -248,10 +185,7 @@ class Leases:
             try:
                 await self._sweep()
             except ClusterError as error:
-                if error.code == "Unsupported" or _rejects_liveness(error):
-                    self._stop_reclaiming()
-                else:
-                    self._warn("failed to reclaim the jobs of dead workers", error)
+                self._warn("failed to reclaim the jobs of dead workers", error)
                 await asyncio.sleep(delay_after(error, delays))
             else:
                 await asyncio.sleep(pause)
@@ -259,24 +193,15 @@ class Leases:
 
     async def _sweep(self) -> None:
         """Asks who else holds jobs on this host, and reports those that are dead at once."""
-        worker = self._worker | ({"workflows": self._workflows} if self._workflows else {})
         dead: list[liveness.Liveness] = []
-        while self.reclaims and (own := liveness.own()):
-            request = {"worker": worker | {"liveness": own}, "dead": dead}
+        while own := liveness.own():
+            request = {"worker": self._worker | {"liveness": own}, "dead": dead}
             response = await self._transport.send("ReclaimJobs", dumps(request), REQUEST_SECONDS)
             if dead and not response["reclaimed"]:  # the cluster does not let this worker have them
                 return
             dead = [holder for holder in response["holders"] if liveness.is_dead(holder, own)]
             if not dead:
                 return
-
-    def _stop_reclaiming(self) -> None:
-        if self.reclaims:
-            self.reclaims = False
-            log.warning(
-                "reclaim needs Holdfast 0.7 on every node: upgrade the cluster, and restart this "
-                "worker. Until then, the jobs of a dead worker wait until their leases expire"
-            )
 
     async def _watch_clock(self) -> None:
         while True:
@@ -306,13 +231,8 @@ class Leases:
         requested_at = now()
         renew = any(requested_at - lease.renewed_at >= self._ttl / 3 for lease in leases)
         hung = self.hung
-        worker = self._worker.copy()
-        if hung > 0 and self.traced:
-            worker["hung"] = hung
-        if self._workflows:
-            worker["workflows"] = self._workflows
         request = {
-            "worker": worker,
+            "worker": self._worker | {"hung": hung},
             "leases": [lease.message for lease in leases],
             "lease_ms": milliseconds(self._ttl) if renew else 0,
         }
@@ -321,8 +241,6 @@ class Leases:
         except ClusterError as error:  # the next heartbeat follows at once
             if error.code == "TooLarge" and len(leases) > 1:
                 self._per_heartbeat = len(leases) // 2
-            elif error.code == "InvalidArgument":
-                self.traced = False
             raise
         self._reported_hung = hung
         for lease, status in zip(leases, response["statuses"], strict=True):
@@ -342,12 +260,3 @@ class Leases:
         if now() - self._warned_at >= _WARNING_SECONDS:
             self._warned_at = now()
             log.warning("%s; will retry: %s", what, error)
-
-    def _warn_of_old_cluster(self) -> None:
-        if now() - self._upgrade_warned_at >= _UPGRADE_WARNING_SECONDS:
-            self._upgrade_warned_at = now()
-            log.warning(
-                "the cluster cannot start workflows (%s), which need storage format 5: upgrade "
-                "all nodes, and remove --hold-format. Until then, this worker runs only plain jobs",
-                ", ".join(each["kind"] for each in self._workflows),
-            )

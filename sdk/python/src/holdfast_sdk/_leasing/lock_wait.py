@@ -23,12 +23,6 @@ _RECLAIM_WAIT_SECONDS = 0.25
 # A session expires 15 minutes after its last write, and a waiter that noticed this only when its
 # turn came could lose that turn.
 _SESSION_SECONDS = 600
-_FORMAT_SECONDS = 3
-"""A new cluster starts in storage format 1, and needs a moment to reach that of temporary locks."""
-_NEEDS_VERSION = "locks need Holdfast 0.7 on every node: upgrade the cluster"
-_NEEDS_FORMAT = (
-    "a temporary lock needs storage format 7: run Holdfast 0.7 on every node, without --hold-format"
-)
 
 
 class LockRequest(NamedTuple):
@@ -70,10 +64,6 @@ def shared_by(transport: Transport) -> Shared:
     return shared
 
 
-def too_old(error: ClusterError, advice: str = _NEEDS_VERSION) -> ClusterError:
-    return ClusterError(error.code, f"{advice} ({error.message})", error.definite)
-
-
 class Waiter:
     """One wait for a lock, which is an incarnation of its own."""
 
@@ -99,7 +89,7 @@ class Waiter:
 
     async def wait(self) -> None:
         """Returns once there is a `lease`. It outlasts an outage."""
-        failing, unsupported_at = False, math.inf
+        failing = False
         while True:
             try:
                 if await self._try():
@@ -107,17 +97,11 @@ class Waiter:
                     return
                 failing = False
             except ClusterError as error:
-                if error.code == "Unsupported" and not self._transport.checking:
-                    unsupported_at = min(unsupported_at, now())
-                    if not self._request.temporary or "unknown method" in error.message:
-                        raise too_old(error) from error
-                    if now() >= unsupported_at + _FORMAT_SECONDS:
-                        raise too_old(error, _NEEDS_FORMAT) from error
-                elif error.code == "SessionExpired":
+                if error.code == "SessionExpired":
                     continue  # with the same incarnation, which finds any earlier grant
-                elif error.code not in _RETRIED or error._field == "state" or not self._left():
+                if error.code not in _RETRIED or error._field == "state" or not self._left():
                     raise
-                elif not failing:
+                if not failing:
                     failing = True
                     log.warning("lock %s: failed to acquire; will retry: %s", self.name, error)
                 await asyncio.sleep(RETRY_SECONDS)

@@ -68,9 +68,7 @@ class Prefetcher:
 
     def _window(self) -> int:
         """Returns how many jobs may wait for a slot."""
-        # Only a cluster with storage format 4 is sure to have no node that rejects the field.
-        wanted = self._leases.traced and self._backlog and now() >= self._paused_until
-        if not wanted or not self._mean_run:
+        if not self._backlog or not self._mean_run or now() < self._paused_until:
             return 0
         return int(min(_MAX_PREFETCHED, self._concurrency * _HORIZON_SECONDS / self._mean_run))
 

@@ -252,7 +252,7 @@ def _watch_sqlalchemy() -> None:
 
 def _note_begin(connection: Any, *_: object) -> None:
     _latest.pop(connection, None)
-    if not getattr(connection, "_is_autocommit_isolation", bool)():
+    if not connection._is_autocommit_isolation():
         _ConnectionTransaction(connection, "a SQLAlchemy connection")
 
 
@@ -270,8 +270,6 @@ def _note_statement(connection: Any, cursor: object, sql: str, *_: object) -> No
 def _watch_sqlalchemy_orm() -> None:
     listen = importlib.import_module("sqlalchemy.event").listen
     session = importlib.import_module("sqlalchemy.orm").Session
-    if not hasattr(session, "in_transaction"):  # before version 1.4
-        return
     listen(session, "after_transaction_create", _note_session_begin)
     listen(session, "after_attach", _note_attach)
     listen(session, "do_orm_execute", _note_query)
@@ -280,7 +278,7 @@ def _watch_sqlalchemy_orm() -> None:
 def _note_session_begin(session: Any, created: Any) -> None:
     if created.parent is None:
         transaction = _SessionTransaction(session, "a SQLAlchemy session")
-        transaction.explicit = hasattr(created, "origin") and created.origin.name == "BEGIN"
+        transaction.explicit = created.origin.name == "BEGIN"
 
 
 def _note_attach(session: Any, instance: object) -> None:

@@ -65,7 +65,6 @@ class Attempt(Protocol):
     lease: Lease
     journal: Journal
     transport: Transport
-    traced: bool
     reuse_threads: bool
 
     def idempotency_key(self, path: str) -> str: ...
@@ -254,7 +253,7 @@ class StepRow:
             )
         self._check_history(transaction)
         fields = {"result": loads(result.encode())}
-        if hints and self._attempt.traced:
+        if hints:
             fields["hints"] = loads(hints.encode())
         # The row's commit may have been canceled while it waited for a synchronous standby. A
         # standby that has this later write has that commit too.

@@ -134,7 +134,7 @@ class KillInjector(Transport):
     async def _respond_to_dead(self, method: str, request: Message, body: bytes) -> Message:
         """Lets the worker shut down without storing anything."""
         if method == "PollJobs":
-            return {"attempts": [], "workflows": True}
+            return {"attempts": []}
         if method in (*_WRITES, "HeartbeatJobs"):
             parts = request["attempts" if method in _WRITES else "leases"]
             return {"statuses": [{"state": "lost"} for _ in parts]}

@@ -1,8 +1,12 @@
 """TLS files and tokens, which are reloaded so that they can be rotated without a restart."""
 
+import codecs
+import contextlib
 import os
 import re
 import ssl
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from .._runtime.io import log, now
@@ -10,6 +14,7 @@ from .._runtime.io import log, now
 File = str | os.PathLike[str]
 
 _RELOAD_SECONDS = 1
+_UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 class Credentials:
@@ -49,19 +54,42 @@ class Credentials:
 
     def _load(self) -> None:
         if self._token_file:
-            text = Path(self._token_file).read_text(errors="replace")
+            text = _decode(Path(self._token_file).read_bytes())
             self.token = _checked_token(text, f"token file {self._token_file}")
         contents = [Path(file).read_bytes() for file in (self._ca, self._cert, self._key) if file]
         if contents == self._loaded:
             return
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if self._ca:
-            context.load_verify_locations(self._ca)
+            with _pem_file(self._ca) as ca:
+                context.load_verify_locations(ca)
         else:
             context.load_default_certs()
-        if self._cert:
-            context.load_cert_chain(self._cert, self._key)
+        if self._cert and self._key:
+            with _pem_file(self._cert) as cert, _pem_file(self._key) as key:
+                context.load_cert_chain(cert, key)
         self.tls, self._loaded = context, contents
+
+
+def _decode(content: bytes) -> str:
+    """Honors a byte order mark. Redirection in Windows PowerShell writes UTF-16 with one."""
+    return content.decode("utf-16" if content.startswith(_UTF16_MARKS) else "utf-8-sig", "replace")
+
+
+@contextlib.contextmanager
+def _pem_file(file: File) -> Iterator[File]:
+    """Yields a path for `ssl`, which takes a key only from a file, and cannot read UTF-16."""
+    content = Path(file).read_bytes()
+    text = _decode(content)
+    if "-----BEGIN " not in text:
+        raise ValueError(f"{file} has no PEM block: save the certificate or key as PEM, in UTF-8")
+    if not content.startswith(_UTF16_MARKS):
+        yield file
+        return
+    with tempfile.TemporaryDirectory() as private:
+        copy = Path(private, "utf-8.pem")
+        copy.write_bytes(text.encode())
+        yield copy
 
 
 def _checked_token(text: str, source: str) -> str:

@@ -134,7 +134,7 @@ class Failover:
         leader, term = answer.get("leader_id"), answer.get("term", 0)
         if not leader or _is_leaderless(answer) or 0 < term < self._term:
             return False
-        # A node up to 0.6.0 reports no term to a probe.
+        # Some responses name the leader without a term.
         if self._leader and (leader != self._leader or 0 < self._term < term):
             self._term = 0
             for request in self._requests:
@@ -251,7 +251,5 @@ class Failover:
 
 
 def _is_leaderless(answer: Message) -> bool:
-    """A gateway's response says nothing, and a node up to 0.6.0 reports no time to a probe."""
-    if "term" not in answer:
-        return "cluster_id" in answer and not answer.get("leader_id")
+    """A gateway's response says nothing, and so does not count."""
     return bool(answer.get("last_contact_ms", 0) >= _LEADERLESS_MS)

@@ -10,8 +10,6 @@ import inspect
 import time
 from dataclasses import dataclass, field
 
-import aiohttp.client
-
 from .._errors import ClusterError, ProxyError
 from .._runtime import io
 from .._values.codec import Message, dumps, milliseconds
@@ -76,7 +74,7 @@ class _Queue:
         began = io.now()
         call.wait_until = began + call.wait
         near_deadline = limit + MIN_REQUEST_SECONDS < wait + self._request_seconds
-        disabled = began < self._paused_until or self._transport.checking or _is_mocked()
+        disabled = began < self._paused_until or self._transport.checking or _is_clock_mocked()
         if call.alone or near_deadline or disabled:
             return await self._send_alone(call, limit)
         call.outcome = self._loop.create_future()
@@ -151,7 +149,7 @@ class _Queue:
         if not isinstance(error, ClusterError):  # such as a malformed response
             error = ClusterError("Internal", str(error), definite=False)
         refused = isinstance(error, ProxyError)
-        if refused or error.code == "Unsupported" or error.message.startswith("independent:"):
+        if refused or error.code == "Unsupported":  # a cluster that skips time has no AwaitJobs
             self._paused_until = io.now() + _PAUSE_SECONDS
         for call in calls:
             if refused or error.code not in TRANSIENT:  # a neighbor may be the cause
@@ -245,12 +243,9 @@ class Sharing:
         self.awaits = Awaits(transport, timeout)
 
 
-def _is_mocked() -> bool:
-    """A frozen clock would free no slot, and a mock of aiohttp expects a request for each call."""
-    request = getattr(aiohttp.ClientSession, "_request", None)
-    # Unlike `__module__`, a function's globals are not copied to its wrappers.
-    origin = getattr(request, "__globals__", None)
-    return origin is not vars(aiohttp.client) or not inspect.isbuiltin(time.monotonic)
+def _is_clock_mocked() -> bool:
+    """A frozen clock would free no slot."""
+    return not inspect.isbuiltin(time.monotonic)
 
 
 def _batches(calls: list[_Call]) -> list[list[_Call]]:

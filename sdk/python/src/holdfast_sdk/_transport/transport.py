@@ -5,7 +5,6 @@ import contextlib
 import json
 import math
 import random
-import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextvars import ContextVar
 from http import HTTPStatus
@@ -37,13 +36,7 @@ _REJECTION_SECONDS = 0.25
 _LONGEST_RETRY_AFTER_SECONDS = 3600
 _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
-# A node of 0.3.0 has no error code of its own for this.
-_UNKNOWN_BUDGET = re.compile(r"\.(wait_for_)?budget: unknown field$")
-_UNKNOWN_OPTION = re.compile(
-    r"\.(approvers|cancel_over_budget|lock_budget|on_failure|rerun): unknown field$"
-)
-_UNKNOWN_LIMIT = re.compile(r"^limit\.\w+: unknown field$")
-# What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0.
+# What a call can handle in its response.
 _ACCEPTED = {
     "PollJobs": "derived-keys, cached-journals",
     "ListProcesses": "view, large-values",
@@ -115,7 +108,7 @@ class Transport:
         """It leads to `holdfast job check` instead of a cluster."""
 
     @classmethod
-    def for_check(cls, url: str) -> "Transport":  # noqa: UP037 - as released
+    def for_check(cls, url: str) -> Transport:
         transport = cls(url, Credentials(), cluster="")
         transport.checking = True
         return transport
@@ -301,16 +294,7 @@ class Transport:
 
 
 def error_of(response: Message) -> ClusterError:
-    code, message = response["code"], response["message"]
-    if code == "InvalidArgument" and _UNKNOWN_BUDGET.search(message):
-        return ClusterError("Unsupported", "the node is too old for budgets: upgrade the cluster")
-    if code == "InvalidArgument" and (option := _UNKNOWN_OPTION.search(message)):
-        # A worker splits only an invalid batch of attempts, and would resend any other for ever.
-        code = code if message.startswith("attempts") else "Unsupported"
-        return ClusterError(code, f"the node is too old for {option[1]}: upgrade it")
-    if code == "InvalidArgument" and _UNKNOWN_LIMIT.search(message):
-        return ClusterError("Unsupported", "the node is too old for this limit: upgrade it")
-    error = ClusterError(code, message, response["definite"])
+    error = ClusterError(response["code"], response["message"], response["definite"])
     error._field = response.get("field", "")
     error._merged_into = response.get("merged_into", "")
     error._retry_after = retry_after_in(response)

@@ -136,7 +136,7 @@ def _describe_record(value: object, omits: _Omits) -> str:
 def copy_of(args: tuple[object, ...], unshared: list[object] | None = None) -> tuple[object, ...]:
     """A step gets its arguments as they were at the call, however late or often it runs.
 
-    `unshared` gets the copies of the models and dataclasses that 0.5.0 passed as they were.
+    `unshared` gets the copies of models and dataclasses, which a step may mistake for shared ones.
     """
     if _LITERALS.issuperset(map(type, args)):
         return args
@@ -171,7 +171,7 @@ def _copy(value: Any, unshared: list[object] | None) -> Any:
     _describe(value, others)
     if not others:
         return copy.deepcopy(value)
-    if others[0] is not value:  # a collection, whose copy could have another digest than in 0.5.0
+    if others[0] is not value:  # a collection, whose copy could differ from its recorded digest
         return value
     with suppress(Exception):  # a cycle, for example, must not leave the other arguments uncopied
         leaves = {id(leaf): leaf for leaf in _leaves_of(value)}

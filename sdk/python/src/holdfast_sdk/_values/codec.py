@@ -12,7 +12,6 @@ from types import GenericAlias
 from typing import Any, get_args, get_origin
 
 from pydantic import TypeAdapter
-from pydantic_core import from_json
 
 from .. import codes
 from .aliases import check_aliases
@@ -27,8 +26,6 @@ Duration = float | timedelta
 
 Warn = Callable[[str, str], None]
 """Takes the code and the message of a warning."""
-
-"""The code of the warnings about values."""
 
 MAX_VALUE_BYTES = 1 << 20
 _MAX_LARGE_BYTES = 64 << 20
@@ -82,21 +79,20 @@ def dumps(data: Any) -> bytes:
     return _encoder.encode(data).encode(errors="backslashreplace")
 
 
+def _integer(digits: str) -> int | Decimal:
+    """Python rejects thousands of digits. That must fail only their value, not the response."""
+    try:
+        return int(digits)
+    except ValueError:
+        return Decimal(digits)
+
+
+# Pydantic's parser is faster, but rejects lone surrogates and deep nesting.
+_decoder = json.JSONDecoder(parse_int=_integer)
+
+
 def loads(text: bytes) -> Any:
-    try:
-        return from_json(text)
-    except ValueError:
-        return _loads_unusual(text)
-
-
-def _loads_unusual(text: bytes) -> Any:
-    """Takes twice as long as pydantic's parser, but accepts lone surrogates and deep nesting."""
-    try:
-        return json.loads(text)
-    except ValueError:
-        # Python rejects integers with thousands of digits. Only the value that has one should fail
-        # to decode, and not the other jobs in the response.
-        return json.loads(text, parse_int=lambda n: int(n) if len(n) < 640 else Decimal(n))
+    return _decoder.decode(text.decode())
 
 
 def is_verbatim(value: object, annotation: Any) -> bool:
@@ -115,7 +111,7 @@ def encode(
 ) -> Any:
     """Returns plain JSON data, or a Large if that is allowed. Raises ValueError if it cannot.
 
-    With `warn`, it accepts NaN and secrets inside a deque or an iterator, as 0.3.0 did.
+    With `warn`, it accepts NaN and secrets inside a deque or an iterator.
     """
     if is_verbatim(value, annotation):
         return value

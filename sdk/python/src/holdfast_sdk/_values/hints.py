@@ -164,7 +164,7 @@ def in_zone(value: datetime, zone: ZoneInfo) -> datetime:
 def _order_set(members: set[Any] | frozenset[Any], source: Source) -> Any:
     if len(members) < 2:
         return members
-    # A job from 0.3.0 may have relied on an order that is the same in every process.
+    # A journal without the hint may rely on an order that is the same in every process.
     if not source.all_sets and (_FIXED_HASHES or all(map(has_fixed_hash, members))):
         return members
     return ordered(members, source.shape.read_members(source.data))

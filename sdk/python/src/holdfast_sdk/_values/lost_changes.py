@@ -1,4 +1,4 @@
-"""Notices that a step has changed its copy of an argument that 0.5.0 shared between steps."""
+"""Notices that a step has changed its copy of an argument, which later steps do not see."""
 
 from collections import deque
 from collections.abc import Callable

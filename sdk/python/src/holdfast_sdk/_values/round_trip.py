@@ -30,7 +30,7 @@ class Verdict(NamedTuple):
     """What to store beside the value."""
 
     def refused(self, strict: bool) -> bool:
-        """Reports whether a warning is not enough, except where 0.3.0 accepted the value."""
+        """Reports whether a warning is not enough, unless the job tolerates changed values."""
         return self.wrong or (self.lossy and strict)
 
 

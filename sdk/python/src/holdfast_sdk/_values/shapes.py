@@ -301,9 +301,8 @@ def _slots_of(member: Schema) -> Iterator[_Slot]:
         variadic = member.get("variadic_item_index", len(member["items_schema"]))
         for index, item in enumerate(member["items_schema"]):
             yield _Slot(list, index if index < variadic else None, item)
-    elif kind in ("named-tuple", "call"):  # the latter is a NamedTuple in older versions
-        fields = member.get("fields") or member.get("arguments_schema", {}).get("arguments_schema")
-        for index, field in enumerate(fields or []):
+    elif kind == "named-tuple":
+        for index, field in enumerate(member["fields"]):
             yield _Slot(list, index, field["schema"])
     elif kind == "typed-dict":
         for slot in _fields_of(dict, member):

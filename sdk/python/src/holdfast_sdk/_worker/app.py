@@ -116,7 +116,7 @@ class Holdfast(Client):
         and random numbers belong in steps, and a step makes no durable calls.
 
         A kind can have both a workflow and a handler. New jobs then start as workflows, and each
-        job stays with the one that started it. It needs storage format 5.
+        job stays with the one that started it.
 
         `keep_in_memory` keeps a suspended workflow in its worker for up to a minute, so that the
         next attempt there resumes it instead of replaying it. Use it for large maps and long loops.
@@ -135,7 +135,7 @@ class Holdfast(Client):
 
         The cluster creates one job of this kind each time such a job fails for good, times out or
         is abandoned, but none if it is canceled. That job is retried like any other, and can have
-        steps. It needs storage format 5, and the worker's token needs the failed job's kind too.
+        steps. The worker's token needs the failed job's kind too.
         """
         register = self._decorator("failure_handler", kind, version, checkable, {})
         return cast(Callable[..., FailureHandler], register)

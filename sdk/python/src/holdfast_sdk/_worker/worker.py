@@ -103,7 +103,7 @@ class Worker:
         With `reclaim`, the jobs of a dead worker on the same Linux host move at once, as after a
         restart, if that worker had the option too. Its child processes may still be running. There
         is no proof of death on other systems or in a restarted container: use a shorter `lease_ttl`
-        there. It needs Holdfast 0.7.
+        there.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -191,12 +191,11 @@ class Worker:
             "host": host,
             "version": self._version,
             "slots": self._concurrency,
-        }
-        if self._workflows:
-            worker["workflows"] = [
+            "workflows": [
                 {"kind": kind, "language": "python", "version": handler.version}
                 for kind, handler in self._app._workflows.items()
-            ]
+            ],
+        }
         versions = [
             {"kind": kind, "version": handler.version}
             for kind, handler in self._app._handlers.items()
@@ -423,8 +422,7 @@ class Worker:
     def _make_way(self, attempt: _AnyAttempt, outcome: Message) -> None:
         """Lets the next job start as soon as a handler has succeeded."""
         self._prefetcher.note_run(io.now() - attempt.began)
-        # A node of 0.3.0 does not say which jobs could not run again after a crash.
-        if "result" in outcome and not attempt.lease.released and attempt.lease.job.get("traced"):
+        if "result" in outcome and not attempt.lease.released:
             holder = attempt.yielding if isinstance(attempt, Attempt) else attempt
             holder.hold_result(outcome)
             self._news.set()
@@ -523,7 +521,7 @@ class Worker:
                     log.warning("%s", warning)
                 declared = True
             except ClusterError as error:
-                if not declared and error.code not in (*TRANSIENT, "Unsupported"):
+                if not declared and error.code not in TRANSIENT:
                     raise
                 log.warning("failed to declare schedules; will retry: %s", error)
             await asyncio.sleep(_SCHEDULE_SECONDS)

@@ -198,9 +198,8 @@ def _patch_python() -> None:
 def _patch_anyio() -> None:
     backend = importlib.import_module("anyio._backends._asyncio")
     backend.CancelScope.__hash__ = _hash_of_scope
-    # Its threads bypass `run_in_executor`. Version 3 has no class for its backend.
-    owner = getattr(backend, "AsyncIOBackend", backend)
-    _precede(owner, "run_sync_in_worker_thread", _forbid_thread)
+    # Its threads bypass `run_in_executor`.
+    _precede(backend.AsyncIOBackend, "run_sync_in_worker_thread", _forbid_thread)
 
 
 def install(workflow: Callable[..., object]) -> None:

@@ -42,7 +42,6 @@ _REPLAYS = (
 
 
 class WorkerHost(Host):
-    traced = True
     checked = True
     """A deploy check stops every workflow at its last recorded call."""
     resumed: Kept | None = None

@@ -64,7 +64,6 @@ callers.finders.append(lambda: where.step if (where := position.get()) else None
 
 
 class Workflow:
-    traced = True
     run = Lazy(lambda self: self.new_run(self))
     """What the workflow's function has got. A step that outlasts `close` gets a new one."""
 
