@@ -23,7 +23,7 @@ for (const [entryPoint, path] of Object.entries(threads)) {
 }
 for (const directory of ["dist/leasing", "dist/cjs/leasing"]) rmSync(directory, { recursive: true });
 
-// Jest and older versions of Node cannot require an ES module. The types exist once, as CommonJS, which both kinds
+// Jest cannot require an ES module. The types exist once, as CommonJS, which both kinds
 // of modules can import. Two declarations of a class with private fields would be incompatible.
 buildSync({ ...node, entryPoints: ["dist/**/*.js"], format: "cjs", outdir: "dist/cjs" });
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');

@@ -305,17 +305,3 @@ test("signalOrSubmit gives up on a holder that stays busy, and rejects a large i
   await assert.rejects(app.signalOrSubmit(kind, "key", null, "message"), { code: "Busy" });
   await assert.rejects(app.signalOrSubmit(kind, "key", "x".repeat(1 << 20), "message"), /at most 1 MiB/);
 });
-
-test("an older cluster gives clear errors", async (t) => {
-  const url = await proxy(t, node(), async ({ method, forward }) => {
-    if (method === "SignalOrSubmitJob") return rejection("Unsupported", 404);
-    const reply = await forward();
-    return new Response((await reply.text()).replaceAll('"traced":true', '"traced":false'), { status: reply.status });
-  });
-  const f = new Fixture(t, [url]);
-  const job = f.app.job(f.kind, { attempts: 1 }, (run) => run.continueAsNew(null));
-  const message = /upgrade the cluster/;
-  await assert.rejects(job.signalOrSubmit("key", null, "message"), { code: "Unsupported", message });
-  f.work();
-  await assert.rejects(job.result((await job.submit(null)).id), { code: "unsupported", message });
-});

@@ -4,7 +4,7 @@ import { Console } from "node:console";
 import { readFile } from "node:fs/promises";
 import { describe, test, type TestContext } from "node:test";
 import { Holdfast, jobLog, PermanentError, type Run, Snooze, type WorkerOptions } from "holdfast-sdk";
-import { beforeFormat4, deferred, detailsOf, Fixture, proxy, sharedNode, suspended } from "./helpers.js";
+import { deferred, detailsOf, Fixture, proxy, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 
@@ -115,13 +115,6 @@ void describe("a traceback", { concurrency: true }, () => {
       { kind: "failure", ...kept },
     ]);
     await assert.rejects(f.app.work({ tracebacks: "false" as never }), /true or false/);
-  });
-
-  test("is not sent before format 4, nor are titles and arguments", async (t) => {
-    const sent: string[] = [];
-    const { error } = await finish(new Fixture(t, [await beforeFormat4(t, node(), sent)]), failTwice);
-    assert.equal(error?.code, "no_order");
-    assert.doesNotMatch(sent.join(), /"(traceback|title|arguments)"/);
   });
 
   test("that a firewall rejects does not change the handler's failure", async (t) => {

@@ -93,7 +93,6 @@ test("calls, waits, streams and workers leave a frozen leader", limit, async (t)
   const balancer = await relay(t, () => (balances ? (from(0)[next++ % 3] ?? "") : frozen));
   const clients = () => [
     clientOf(from(0)),
-    clientOf(from(0), { httpClient: "fetch" }),
     clientOf(from(2)), // a follower, which the leader's address follows
     clientOf([balancer.url]),
   ];
@@ -302,7 +301,7 @@ void suite("a request", { concurrency: true }, () => {
     await clientOf([cutOff, await startLeader(t)]).submit("any", null, { signal: t.signal });
   });
 
-  test("leaves a released node once another names a new leader", limit, async (t) => {
+  test("leaves a node once another names a new leader without a term", limit, async (t) => {
     let frozen = false;
     const leader = await proxy(t, node(), (call) => (frozen ? never : forwardAs(undefined, first, call)));
     const follower = await proxy(t, node(), (call) => forwardAs(undefined, { ...second, term: 0 }, call));

@@ -1,5 +1,5 @@
 // Records and finishes the workflows of a release's fixture, so it must keep its calls.
-// It uses only the API of 0.5.0. See sdk/scenarios/README.md.
+// See sdk/scenarios/README.md.
 import { createOpenAICompatible } from "@ai-sdk/openai-compatible";
 import { isStepCount, type ModelMessage, tool } from "ai";
 import { Holdfast, PermanentError } from "holdfast-sdk";

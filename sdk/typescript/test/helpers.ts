@@ -330,14 +330,3 @@ export async function proxy(
   });
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
-
-/** Starts a proxy that tells workers that the cluster lacks storage format 4. It adds their requests to `sent`. */
-export function beforeFormat4(t: TestContext, node: string, sent: string[]): Promise<string> {
-  return proxy(t, node, async ({ body, forward }) => {
-    sent.push(body);
-    const reply = await forward();
-    return new Response((await reply.text()).replaceAll(/"traced":\s*true/g, '"traced":false'), {
-      status: reply.status,
-    });
-  });
-}

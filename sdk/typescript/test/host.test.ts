@@ -71,27 +71,17 @@ void describe("a second copy of the package", { concurrency: true }, () => {
   const copy = require("../../dist/cjs/index.js") as typeof sdk;
 
   test("has errors that mean the same", async (t) => {
-    /** As in 0.3.0, whose errors have no brand. */
-    class PermanentError extends Error {
-      override name = "PermanentError";
-      readonly code: string;
-
-      constructor(code: string, message = code, options?: ErrorOptions) {
-        super(message, options);
-        this.code = code;
-      }
-    }
     const Foreign = class PermanentError extends Error {
       override name = "PermanentError";
       code = "foreign";
     };
-    class Declined extends PermanentError {
+    class Declined extends copy.PermanentError {
       override name = "Declined";
     }
     const f = new Fixture(t, [node()]);
     const thrown = [
       new copy.PermanentError("new"),
-      new Declined("old"),
+      new Declined("subclass"),
       new copy.RetryableError("busy", "busy", { afterMs: 1 }),
       new copy.Snooze(1),
       new Foreign(),
@@ -108,7 +98,7 @@ void describe("a second copy of the package", { concurrency: true }, () => {
     );
     assert.deepEqual(
       ends.map(({ error }) => error?.code),
-      ["new", "old", "busy", undefined, "handler_failed"],
+      ["new", "subclass", "busy", undefined, "handler_failed"],
     );
   });
 

@@ -64,19 +64,6 @@ void describe("a hung handler", { concurrency: true }, () => {
     });
   }
 
-  test("is not reported to a cluster that may have old nodes", async (t) => {
-    const bodies: string[] = [];
-    const old = await proxy(t, node(), async ({ body, forward }) => {
-      bodies.push(body);
-      const reply = await forward();
-      return new Response((await reply.text()).replaceAll('"traced":true', '"traced":false'), { status: reply.status });
-    });
-    const { job, hang } = hanging(t, { maxHung: 1 }, old);
-    await hang();
-    await job.result((await job.submit(false)).id);
-    assert.ok(!bodies.join().includes('"hung"'));
-  });
-
   test("is not reported for a cleanup step that a cancellation finds running", async (t) => {
     const f = new Fixture(t, [node()]);
     const job = f.app.job(f.kind, (run) => {

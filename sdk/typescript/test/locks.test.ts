@@ -303,19 +303,15 @@ void describe("timeouts of locks", { concurrency: true }, () => {
     await app.withLock(name, () => undefined);
   });
 
-  test("an old cluster is an error that names the version, but a new one may take a moment", async (t) => {
-    let rejections = Infinity;
+  test("an unsupported call is not retried", async (t) => {
     const url = await proxy(t, node(), async ({ method, forward }) =>
-      method.includes("Lock") && rejections-- > 0 ? rejection("Unsupported", "unknown method") : forward(),
+      method.includes("Lock") ? rejection("Unsupported", "unknown method") : forward(),
     );
     const { app, kind: name } = new Fixture(t, [url]);
-    const tooOld = { code: "Unsupported", message: /need Holdfast 0\.7 on every node/ };
-    await assert.rejects(app.withLock(name, { temporary: false }, unreachable), tooOld);
-    await assert.rejects(app.listLocks().next(), tooOld);
-    await assert.rejects(app.observeLocks().next(), tooOld);
-    await assert.rejects(app.withLock(name, unreachable), { message: /storage format 7/ });
-    rejections = 2;
-    assert.equal(await app.withLock(name, { maxWaitMs: 0 }, () => "done"), "done");
+    const unsupported = { code: "Unsupported", message: /unknown method/ };
+    await assert.rejects(app.withLock(name, unreachable), unsupported);
+    await assert.rejects(app.listLocks().next(), unsupported);
+    await assert.rejects(app.observeLocks().next(), unsupported);
   });
 
   test("a limited wait reports an outage as the cluster's error", async (t) => {

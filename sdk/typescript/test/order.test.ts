@@ -5,6 +5,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PermanentError, RetryableError, type Run, StepError } from "holdfast-sdk";
 import {
+  call,
   codeOf,
   deferred,
   eventually,
@@ -349,14 +350,18 @@ void describe("replay", { concurrency: true }, () => {
     });
   }
 
-  test("the winner of a native race under an older worker stands", async (t) => {
+  test("the winner of a native race in a run that stored no trace stands", async (t) => {
+    // The first run writes the journal as 0.3.0 did, and does not learn when its outcomes were ready.
     let old = true;
-    const upgraded = await proxy(t, node(), async ({ forward }) => {
-      const text = await (await forward()).text();
-      const untraced = text.replaceAll(/"traced":\s*true/g, '"traced":false').replaceAll('"ready_ms"', '"unknown"');
-      return new Response(old ? untraced : text);
+    const url = await proxy(t, node(), async ({ method, body, forward }) => {
+      if (!old || method !== "AdvanceJobs") return forward();
+      const tracing = ["trace", "store_trace", "provisional"];
+      const untraced = JSON.parse(body, (key, value: unknown) => (tracing.includes(key) ? undefined : value)) as object;
+      const text = (await call(node(), method, untraced)).replaceAll('"ready_ms"', '"unknown"');
+      const { statuses } = JSON.parse(text) as { statuses: object[] };
+      return Response.json({ statuses: statuses.map((status) => ({ ...status, trace_stored: true })) });
     });
-    const f = new Fixture(t, [upgraded]);
+    const f = new Fixture(t, [url]);
     const winners = new Set<string>();
     const job = f.app.job(f.kind, async (run) => {
       winners.add(await raceAfterSelect(f, run, "reply"));
@@ -396,17 +401,6 @@ void describe("replay", { concurrency: true }, () => {
       ["work/0/step", "work/1/step"],
       [2, 5, 8],
     ]);
-  });
-
-  test("a worker without versions sends a node of 0.3.0 no field that it would reject", async (t) => {
-    const unknown = /"(handler_versions|derives_keys|trace|store_trace|provisional|suspension|warning)"/;
-    const sent: string[] = [];
-    const old = await proxy(t, node(), async ({ body, forward }) => {
-      sent.push(body);
-      return new Response((await (await forward()).text()).replaceAll(/"traced":\s*true/g, '"traced":false'));
-    });
-    const seen = await replayed(new Fixture(t, [old]), undefined, (run) => run.step("a", () => run.attempt));
-    assert.deepEqual([seen, sent.filter((body) => unknown.test(body))], [[1, 1], []]);
   });
 });
 

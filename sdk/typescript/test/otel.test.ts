@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { context, createTraceState, ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { PermanentError, RetryableError } from "holdfast-sdk";
 import { tracing } from "holdfast-sdk/otel";
 import { Fixture, sharedNode, suspended } from "./helpers.js";
@@ -12,7 +12,7 @@ context.setGlobalContextManager(new AsyncLocalStorageContextManager());
 
 function traced(t: TestContext) {
   const exporter = new InMemorySpanExporter();
-  const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const tracerProvider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
   const f = new Fixture(t, [node()], [tracing({ tracerProvider })]);
   const spans = () => exporter.getFinishedSpans();
   /** Describes each span by its ancestors, outcome and error. */

@@ -121,35 +121,6 @@ void describe("permits", { concurrency: 4 }, () => {
     assert.doesNotMatch(JSON.stringify(sent), /permit|settlement|release|on_suspend/);
   });
 
-  test("without format 4, the options fail the attempt, and usage is dropped", async (t) => {
-    const old = await proxy(t, node(), async ({ body, forward }) => {
-      const unknown = { code: "InvalidArgument", message: "jobs[0].budget: unknown field", definite: true };
-      if (/"(budget|permit|settlement)"/.test(body)) return Response.json(unknown, { status: 400 });
-      return new Response((await (await forward()).text()).replaceAll(/"traced":\s*true/g, '"traced":false'));
-    });
-    const f = new Fixture(t, [old]);
-    let runs = 0;
-    const job = f.app.job(
-      f.kind,
-      { attempts: 2, backoff: { firstMs: 1 } },
-      async (run, options: StepOptions | null) => {
-        await run.step("report", () => run.reportUsage(estimate));
-        const refused = options
-          ? run.step("limited", () => ++runs, options)
-          : run.spawn("child", f.kind, null, { budget: estimate });
-        await refused.then(undefined, () => "caught");
-      },
-    );
-    f.work();
-    await assert.rejects(job.submit(null, { budget: estimate }), { code: "Unsupported" });
-    const inputs = [{ limitKeys: ["a"] }, { estimate }, { once: true }, null];
-    for (const { id } of await job.submitMany(inputs.map((input) => ({ input })))) {
-      const { error, failures } = await f.app.wait(id);
-      assert.deepEqual([error?.code, failures, runs], ["unsupported", 2, 0]);
-    }
-    assert.ok(f.warnings.includes("usage is not counted: it needs storage format 4"));
-  });
-
   test("steps share a slot in turn, and the wait does not count against their timeouts", async (t) => {
     const { f, sent } = await watched(t);
     await setConcurrency(f.kind, 1);

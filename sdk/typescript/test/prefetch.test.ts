@@ -102,16 +102,6 @@ void describe("prefetching", () => {
     assert.equal((await f.app.wait(id)).state, "cancelled");
   });
 
-  test("polls without the field if a node rejects it", async (t) => {
-    const rejection = { code: "InvalidArgument", message: "prefetch: unknown field", definite: true };
-    const { f, seen, attempts } = await backlog(t, ({ body }) =>
-      body.includes('"prefetch"') ? Promise.resolve(Response.json(rejection, { status: 400 })) : undefined,
-    );
-    f.work({ concurrency, prefetch: true });
-    assert.deepEqual(new Set(await attempts()), new Set([1]));
-    assert.ok(seen.polls.some((poll) => poll.prefetch));
-  });
-
   for (const [sort, attempts, expected] of [
     ["job", 3, concurrency + 256],
     ["workflow", 3, concurrency + 256],

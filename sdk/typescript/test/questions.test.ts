@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type AskOptions, type Holdfast, type Question, type Run, type Schema, Snooze } from "holdfast-sdk";
 import { z } from "zod";
-import { beforeFormat4, block, eventually, Fixture, proxy, sharedNode, suspended, warningsOf } from "./helpers.js";
+import { block, eventually, Fixture, proxy, sharedNode, suspended, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 const withinMs = 60_000;
@@ -232,26 +232,6 @@ void describe("a question", { concurrency: 4 }, () => {
     await assert.rejects(f.app.result(id), { code: "invalid_step", message: /TLS/ });
   });
 
-  test("says that a node is too old for approvers, as a submit does for its options", async (t) => {
-    const old = await proxy(t, node(), async ({ body, forward }) => {
-      const option = /"(approvers|on_failure)":/.exec(body)?.[1];
-      if (!option) return forward();
-      const message = `${option === "approvers" ? "attempts[0].records[0].prompt" : "jobs[0]"}.${option}: unknown field`;
-      return Response.json({ code: "InvalidArgument", message, definite: true }, { status: 400 });
-    });
-    const f = new Fixture(t, [old]);
-    const id = await start(f, (run) => run.ask("approve", { approvers: ["token/ann"], withinMs }));
-    await assert.rejects(f.app.result(id), /too old for approvers/);
-    const submitted = f.app.submit(f.kind, null, { onFailure: "cleanup" });
-    await assert.rejects(submitted, { code: "Unsupported", message: /too old for on_failure/ });
-  });
-
-  test("before format 4 cannot have approvers", async (t) => {
-    const f = new Fixture(t, [await beforeFormat4(t, node(), [])]);
-    const id = await start(f, (run) => run.ask("approve", { approvers: ["token/ann"], withinMs }));
-    await assert.rejects(f.app.result(id), { code: "unsupported", message: /approvers.*upgrade the cluster/ });
-  });
-
   test("in the short form is asked whatever its schema is", async (t) => {
     const f = new Fixture(t, [node()]);
     const id = await start(f, (run) => run.ask("old", () => undefined, { schema: String as never, withinMs: 0 }));
@@ -317,22 +297,6 @@ void describe("a question", { concurrency: 4 }, () => {
       await assert.rejects(f.app.result(id), { code: "step_changed" }, what);
     }
   });
-
-  test("before format 4 loses a derived schema, and cannot have a prompt", async (t) => {
-    const sent: string[] = [];
-    const f = new Fixture(t, [await beforeFormat4(t, node(), sent)]);
-    const id = await start(f, async (run) => {
-      // After a pause, a strict job would store its trace first, which this cluster cannot do.
-      block(100);
-      await run.ask("plain", { schema: z.boolean(), withinMs });
-      await run.ask("titled", { title: "Refund?", withinMs });
-    });
-    const first = await asked(f, id);
-    await f.app.answer(first, "yes");
-    await f.app.answer(await asked(f, id, first.number), true);
-    await assert.rejects(f.app.result(id), { code: "unsupported", message: /"titled".*upgrade the cluster/ });
-    assert.doesNotMatch(sent.join(), /"prompt"/);
-  });
 });
 
 void describe("the list of questions", { concurrency: true }, () => {
@@ -360,11 +324,5 @@ void describe("the list of questions", { concurrency: true }, () => {
     assert.deepEqual(await idsOf({ jobId: ids[1] }), [ids[1]]);
     await assert.rejects(idsOf({ jobId: "" }), /must not be empty/);
     await assert.rejects(idsOf({ labels: { team: undefined as never } }), /must not be undefined/);
-  });
-
-  test("is a clear error on an older cluster", async (t) => {
-    const unknown = { code: "Unsupported", message: "unknown method", definite: true };
-    const url = await proxy(t, node(), () => Promise.resolve(Response.json(unknown, { status: 404 })));
-    await assert.rejects(list(new Fixture(t, [url]).app, {}), { code: "Unsupported", message: /upgrade all nodes/ });
   });
 });

@@ -110,25 +110,17 @@ void describe("reclaim", { concurrency: true, skip: process.platform !== "linux"
     assert.equal((await app.get(id)).state, "running");
   });
 
-  const oldNodes = {
-    "rejects the field": rejection("InvalidArgument", "worker.liveness: unknown field"),
-    "rejects the forwarded field": rejection("InvalidArgument", "this node does not know field 10 of JobWorker"),
-    "lacks the call": undefined,
-  };
-  for (const [name, response] of Object.entries(oldNodes)) {
-    test(`a worker warns once and proceeds if a node ${name}`, async (t) => {
-      const url = await proxy(t, node(), async ({ method, body, forward }) => {
-        if (method === "ReclaimJobs") return rejection("Unsupported", "unknown method");
-        return response && body.includes('"liveness"') ? response.clone() : forward();
-      });
-      const f = new Fixture(t, [url]);
-      const job = f.app.job(f.kind, () => "done");
-      f.work({ reclaim: true });
-      assert.equal(await f.app.execute(job, null), "done");
-      await eventually(() => f.warnings.length > 0);
-      assert.deepEqual(f.warnings, ["reclaim needs Holdfast 0.7 on every node; it is off until this worker restarts"]);
-    });
-  }
+  test("a worker warns and proceeds if its sweep is rejected", async (t) => {
+    const url = await proxy(t, node(), async ({ method, forward }) =>
+      method === "ReclaimJobs" ? rejection("Unsupported", "unknown method") : forward(),
+    );
+    const f = new Fixture(t, [url]);
+    const job = f.app.job(f.kind, () => "done");
+    f.work({ reclaim: true });
+    assert.equal(await f.app.execute(job, null), "done");
+    await eventually(() => f.warnings.length > 0);
+    assert.deepEqual(f.warnings, ["ReclaimJobs failed; will retry"]);
+  });
 
   test("a worker without the option sends no liveness", async (t) => {
     const sent: string[] = [];

@@ -32,7 +32,6 @@ interface Handler {
 
 type Choices = Record<string, string>;
 
-const release = process.env.SCENARIO_RELEASE ?? "";
 const reports = openSync(process.env.SCENARIO_REPORTS ?? "", "a");
 const largeBytes = 2 ** 20 + 1000;
 const mostPolls = 1000;
@@ -339,7 +338,7 @@ class FunctionRun {
 
 async function handle(run: Run, handler: Handler): Promise<Choices> {
   const main = new FunctionRun(run, handler, token());
-  main.report("begin", run.id, release);
+  main.report("begin", run.id);
   try {
     const choices = await main.call(handler.ops, handler.cleanup);
     main.report("return", "");
@@ -351,8 +350,8 @@ async function handle(run: Run, handler: Handler): Promise<Choices> {
 }
 
 const app = new Holdfast();
-app.job("lenient", release ? {} : { checkable: true }, handle);
-app.job("strict", release ? {} : { version: 1, checkable: true }, handle);
+app.job("lenient", { checkable: true }, handle);
+app.job("strict", { version: 1, checkable: true }, handle);
 await app.work({
   concurrency: 1000,
   leaseTtlMs: Number(process.env.SCENARIO_LEASE_MS),

@@ -273,6 +273,31 @@ test("a client with only a certificate trusts the default CA certificates that a
   await assert.rejects(app.get("missing"), { code: "NotFound" });
 });
 
+const encodings: Record<string, (text: string) => Buffer> = {
+  "UTF-8": (text) => Buffer.from(text),
+  "UTF-16LE": (text) => Buffer.from(text, "utf16le"),
+  "UTF-16BE": (text) => Buffer.from(text, "utf16le").swap16(),
+};
+for (const [encoding, encode] of Object.entries(encodings)) {
+  test(`files may be in ${encoding}, with a byte order mark and CRLF`, async () => {
+    const saved = (name: string, text: string) => {
+      writeFileSync(file(name), encode(`\ufeff${text.replaceAll("\n", "\r\n")}`));
+      return file(name);
+    };
+    const copyOf = ([name, path]: [string, string]) => [name, saved(name, readFileSync(path, "utf8"))];
+    const copies = Object.fromEntries(Object.entries(identity("mail")).map(copyOf)) as ReturnType<typeof identity>;
+    await connect(copies).submit("saved");
+    const tokenFile = saved("saved-token", `${await createToken(encoding.toLowerCase(), "saved")}\n`);
+    await connect({ HOLDFAST_TLS_CA: copies.HOLDFAST_TLS_CA }, { tokenFile }).submit("saved");
+  });
+}
+
+test("a file without PEM text is named", async () => {
+  writeFileSync(file("unmarked.pem"), readFileSync(ca, "utf8"), "utf16le");
+  const app = connect({ HOLDFAST_TLS_CA: file("unmarked.pem") });
+  await assert.rejects(app.get("any"), /unmarked\.pem has no PEM block/);
+});
+
 test("a token file is read again", async () => {
   writeFileSync(file("token"), `${await createToken("old", "old")}\n`);
   const app = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN_FILE: file("token") });
@@ -324,7 +349,7 @@ for (const scheme of ["http", "https"]) {
     const call = () => assert.rejects(app.get("any"), { code: "NotFound" });
 
     await Promise.all([call(), call()]);
-    await new Promise(setImmediate); // fetch returns its connections to the pool
+    await new Promise(setImmediate); // the agent returns its connections to the pool
     healthy = false;
     await call();
   });

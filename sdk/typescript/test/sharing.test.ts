@@ -187,10 +187,10 @@ test("a poll without callers is aborted", { timeout: 20_000 }, async (t) => {
   await closed.promise;
 });
 
-test("calls go alone after an older node has rejected a shared request", async (t) => {
+test("calls go alone after a shared request has been rejected", async (t) => {
   const { app, kind, requests } = await observed(t, ({ method }, { independent }) => {
     if (method === "AwaitJobs") return rejection("Unsupported", "unknown method");
-    return independent ? rejection("InvalidArgument", "independent: unknown field") : undefined;
+    return independent ? new Response("Forbidden", { status: 403 }) : undefined;
   });
   for (let round = 0; round < 2; round++) {
     await times(2, () => app.submit(kind));

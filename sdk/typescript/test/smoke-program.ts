@@ -111,9 +111,6 @@ async function runJobs(): Promise<void> {
     await cluster.stop();
   }
   if (isNode) return;
-  // If this had no effect, the process would never exit.
-  const deno = Reflect.get(globalThis, "Deno") as { unrefTimer(timer: unknown): void } | undefined;
-  deno?.unrefTimer(setInterval(() => undefined, 1000));
   assert.match(warnings.join(), /on (Bun|Deno), a replay cannot repeat a race against/);
   await assert.rejects(app.work({ leaseTtlMs: 1000 }), /at least 2000 on (Bun|Deno)/);
 }
@@ -130,7 +127,7 @@ async function runWorkflows(): Promise<void> {
       await run.cleanup(() => run.step("undo", () => ++undone));
     }
   });
-  if (process.versions.deno?.startsWith("2.5.")) return assert.rejects(app.work(), /need Deno 2\.9/);
+
   const cluster = await startCluster({ timeSkipping: true });
   const { hostname, port, href } = new URL(cluster.nodes[0] ?? "");
   const mistakes: Record<string, () => unknown> = {

@@ -7,6 +7,7 @@ import { text } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { startCluster } from "holdfast-sdk/testing";
+import { behindProxy, runApplication } from "./forward-proxy.js";
 
 const [command = process.execPath, ...flags] = process.argv.slice(2);
 const program = fileURLToPath(new URL("smoke-program.js", import.meta.url));
@@ -19,10 +20,10 @@ function start(t: TestContext, mode: string, node = "") {
   return { child, ended: ended.then(([, errors]) => ({ code: child.exitCode, errors })) };
 }
 
-async function startNode(t: TestContext): Promise<string | undefined> {
+async function startNode(t: TestContext): Promise<string> {
   const cluster = await startCluster();
   t.after(() => cluster.stop());
-  return cluster.nodes[0];
+  return cluster.nodes[0] ?? "";
 }
 
 test("every entry point loads, and jobs run with and without a version", limit, async (t) => {
@@ -41,6 +42,15 @@ test("a lock outlasts a blocked event loop, and does not prevent an exit", limit
   const { code, errors } = await ended;
   assert.deepEqual([code, output], [0, "true\n"], errors);
 });
+
+for (const scheme of ["http", "https"] as const) {
+  test(`callers, workers and locks use the environment's proxy for ${scheme}`, limit, async (t) => {
+    const { env, counts } = await behindProxy(t, await startNode(t), scheme);
+    const optIn = command === process.execPath ? ["--use-env-proxy"] : [];
+    await runApplication(t, [command, ...flags, ...optIn], env);
+    assert.equal(counts.direct, 0);
+  });
+}
 
 test("SIGTERM shuts a worker down gracefully", limit, async (t) => {
   const { child, ended } = start(t, "shutdown", await startNode(t));

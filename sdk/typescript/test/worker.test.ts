@@ -23,7 +23,7 @@ test("a blocked event loop loses no lease, not even one from a poll in flight", 
     return run.step("after", () => run.attempt);
   });
   f.work({ leaseTtlMs: 2000 });
-  // The worker's first poll also loads fetch, which can use up such a short lease on a busy machine.
+  // The worker's first poll loads much of its code, which can use up such a short lease on a busy machine.
   await job.result((await job.submit(false)).id);
   f.warnings.length = 0;
   const { id } = await job.submit(true);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, test } from "node:test";
-import { BasicTracerProvider, BatchSpanProcessor, InMemorySpanExporter } from "@opentelemetry/sdk-trace-base";
+import { BatchSpanProcessor, InMemorySpanExporter, TracerProvider } from "@opentelemetry/sdk-trace";
 import {
   type generateText,
   simulateStreamingMiddleware,
@@ -22,7 +22,7 @@ import { calling, callingAtOnce, finish, inputSchema, loop } from "./models.js";
 type Handler = (run: WorkflowRun) => Promise<unknown>;
 type Settings = Parameters<typeof generateText<ToolSet>>[0];
 
-const hooks = [tracing({ tracerProvider: new BasicTracerProvider() })];
+const hooks = [tracing({ tracerProvider: new TracerProvider() })];
 // The tests share a worker, because each one takes long to start.
 const app = new Holdfast({ env: {}, hooks, logger: { warn: () => undefined } });
 const handlers: Handler[] = [];
@@ -228,8 +228,8 @@ for (const mode of ["generateText", "agent", "streamText"]) {
       { role: "user", content: [{ type: "file", mediaType: "text/plain", data: new URL(`${node()}/readyz`) }] },
     ];
     const exporter = new InMemorySpanExporter();
-    const processor = new BatchSpanProcessor(exporter);
-    const tracer = new BasicTracerProvider({ spanProcessors: [processor] }).getTracer("ai");
+    const processor = new BatchSpanProcessor({ exporter });
+    const tracer = new TracerProvider({ spanProcessors: [processor] }).getTracer("ai");
     const telemetry = { integrations: { onEnd: () => tracer.startSpan("agent").end() } };
     let downloads = 0;
     const experimental_download: Settings["experimental_download"] = async ([request]) => {

@@ -155,18 +155,10 @@ function testDeploys(h: Harness): void {
 
 function testRequests(h: Harness): void {
   test("a worker behind a proxy", async (t) => {
-    const oldNode = ["worker.workflows: unknown field", "this node does not know field 9 of JobWorker"];
     const full = { code: "Overloaded", message: "full", definite: true, field: "state" };
-    let upgraded = false;
-    let rejections = 0;
     let tooBig: string | undefined;
     let writes: string[] = [];
     const url = await proxy(t, h.node, async ({ method, body, forward }) => {
-      if (!upgraded && body.includes('"workflows"')) {
-        const forwarded = rejections++ % 2;
-        const code = forwarded ? "Unsupported" : "InvalidArgument";
-        return Response.json({ code, message: oldNode[forwarded], definite: true }, { status: 400 });
-      }
       if (method === "AdvanceJobs" || method === "FinishJobs") writes.push(method);
       if (tooBig && body.includes(tooBig)) return Response.json({ statuses: [{ retry: full }] });
       return forward();
@@ -180,16 +172,6 @@ function testRequests(h: Harness): void {
       return run.attempt;
     });
     f.work({ concurrency: 1, maxHung: 1 });
-
-    await t.test("runs only plain jobs while a node of 0.4.0 rejects its workflows", async () => {
-      const { id } = await sequence.submit(null);
-      for (let i = 0; i < 2; i++) await makeRoom.result((await makeRoom.submit(null)).id);
-      assert.equal((await h.app.get(id)).attempts, 0);
-      assert.deepEqual(f.warnings, ["starting workflows failed; will retry"]);
-      upgraded = true;
-      await makeRoom.result((await makeRoom.submit(null)).id); // this ends the poll that has no workflows
-      await sequence.result(id);
-    });
 
     await t.test("writes once for each step, and never for a timeout that does not fire", async () => {
       writes = [];

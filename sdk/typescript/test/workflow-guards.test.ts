@@ -11,7 +11,7 @@ import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
-import { BasicTracerProvider, BatchSpanProcessor, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { BatchSpanProcessor, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { outsideWorkflow, quietInReplay, type WorkflowRun } from "holdfast-sdk";
 import pLimit from "p-limit";
 import pino from "pino";
@@ -142,10 +142,10 @@ test("loggers, exporters and pure libraries cause no error", async (t) => {
     shutdown: () => Promise.resolve(),
   };
   const spanProcessors = [
-    new BatchSpanProcessor(exporter, { maxExportBatchSize: 1 }),
-    new SimpleSpanProcessor(exporter),
+    new BatchSpanProcessor({ exporter, maxExportBatchSize: 1 }),
+    new SimpleSpanProcessor({ exporter }),
   ];
-  const provider = new BasicTracerProvider({ spanProcessors });
+  const provider = new TracerProvider({ spanProcessors });
   const settled = Promise.resolve();
   const harmless: Record<string, Code> = {
     console: () => console.error(""),

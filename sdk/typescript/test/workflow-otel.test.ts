@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { context, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { tracing } from "holdfast-sdk/otel";
 import { eventually, Fixture, sharedNode, suspended } from "./helpers.js";
 
@@ -14,7 +14,7 @@ test("the spans of workflow code are exported once, and keep their IDs across a 
   const f = new Fixture(t, [node()], [tracing()]);
   const tracer = trace.getTracer("library");
   const exporter = new InMemorySpanExporter();
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
   const job = f.app.workflow(f.kind, (run) =>
     tracer.startActiveSpan("order", async (span) => {
       tracer.startSpan("check").end();
@@ -47,7 +47,7 @@ test("the spans of workflow code are exported once, and keep their IDs across a 
 
 test("the spans of a workflow in memory belong to the current attempt", async (t) => {
   const exporter = new InMemorySpanExporter();
-  const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const tracerProvider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
   const f = new Fixture(t, [node()], [tracing({ tracerProvider })]);
   let starts = 0;
   const job = f.app.workflow(f.kind, { keepInMemory: true }, async (run) => {

@@ -115,18 +115,6 @@ test("a plain job is rejected", async () => {
   await assert.rejects(rerun(id, "pay *"), /is not a workflow/);
 });
 
-test("an older node rejects a rerun, and gets none in another continue", async (t) => {
-  const unknown = { code: "InvalidArgument", message: "how.rerun: unknown field", definite: true };
-  const url = await proxy(t, h.node, async ({ body, forward }) =>
-    body.includes('"rerun"') ? Response.json(unknown, { status: 400 }) : forward(),
-  );
-  const client = new Holdfast({ nodes: [url], env: {} });
-  const id = await failed(["pay"], (run) => service.step(run, "pay"));
-  await assert.rejects(client.continueJob(id, { rerun: ["pay"] }), { code: "Unsupported", message: /too old/ });
-  await client.continueJob(id);
-  await completesWith(id, ["pay"]);
-});
-
 test("at-most-once steps need includeOnce", async () => {
   const id = await failed(unpaid, (run) => payroll(run, () => ({ once: true })).then(conclude));
   await assert.rejects(rerun(id, "pay *"), /--include-once/);

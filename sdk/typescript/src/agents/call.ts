@@ -1,6 +1,6 @@
 // What the model and the tools of one call of the AI SDK share. Jobs in flight depend on the names of their steps.
 import { createHash } from "node:crypto";
-import * as ai from "ai";
+import { NoObjectGeneratedError, type ProviderMetadata, ToolChoiceViolationError } from "ai";
 import type { Attempt } from "../engine/attempt.js";
 import { contexts } from "../engine/context.js";
 import type { PlainRun } from "../engine/run.js";
@@ -42,13 +42,6 @@ export interface DurableOptions {
   name?: string;
 }
 
-/** @internal */
-export const upgradeAdvice = "install version 7.0.88 or later";
-
-/** A named import would keep this module from loading with an older version. */
-const toolChoiceViolation = Reflect.get(ai, "ToolChoiceViolationError") as
-  typeof ai.ToolChoiceViolationError | undefined;
-
 /** A replay has a new run and new frames, and so counts from 1. */
 const uses = new WeakMap<object, Map<string, number>>();
 const runsWithTurn = new WeakSet<object>();
@@ -73,7 +66,7 @@ export class AgentCall {
     toolName: string;
     toolCallId: string;
     input: string;
-    providerMetadata?: ai.ProviderMetadata;
+    providerMetadata?: ProviderMetadata;
   }[] = [];
   #stopped = sharedController();
 
@@ -84,7 +77,6 @@ export class AgentCall {
     this.streams = streams || this.turn !== undefined;
     if (run instanceof Runner) this.workflow = run.internals.workflow;
     else this.#plain = (run as Run<never> & Pick<PlainRun, "internals">).internals;
-    if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
   }
 
   /** It changes when a workflow resumes from memory. */
@@ -193,7 +185,7 @@ function beginTurn(run: Run<never>, options: ChatOptions): ChatTurn {
 
 /** @internal A replay would get the same response. As the last cause, it leaves the error as the handler expects it. */
 export function makeRejectionFinal(error: unknown): void {
-  if (!ai.NoObjectGeneratedError.isInstance(error) && !toolChoiceViolation?.isInstance(error)) return;
+  if (!NoObjectGeneratedError.isInstance(error) && !ToolChoiceViolationError.isInstance(error)) return;
   const last = errorTree(error).findLast((each) => each instanceof Error && each.cause === undefined);
   if (last instanceof Error) last.cause = new PermanentError(error.name, error.message);
 }

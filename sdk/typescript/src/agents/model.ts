@@ -5,7 +5,7 @@ import type { Step, StepOptions } from "../jobs/steps.js";
 import type { Amounts } from "../values/amounts.js";
 import { codes } from "../values/codes.js";
 import { RetryableError } from "../values/errors.js";
-import { type AgentCall, digestOf, reject, upgradeAdvice } from "./call.js";
+import { type AgentCall, digestOf, reject } from "./call.js";
 import { failureFor, providerErrorIn, reportedError } from "./errors.js";
 import { pack, unpack } from "./values.js";
 
@@ -53,7 +53,6 @@ export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prom
     },
   });
   const durable = call.workflow ? wrapLanguageModel({ model: recording, middleware: recordedStream }) : recording;
-  if ((durable.specificationVersion as string) !== "v4") reject("this version of the package ai", upgradeAdvice);
   durableModels.add(durable);
   return durable;
 }
@@ -182,7 +181,7 @@ function checkFinishReason({ attempt }: AgentCall, { unified, raw = "" }: Respon
 
 /** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */
 function checkEnd({ attempt, run, streams }: AgentCall, model: string, reason: Response["finishReason"]): void {
-  // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
+  // A model may stream without being asked to. The packages of some providers end a cut stream with "other".
   const standIns = streams ? ["interrupted", "other"] : ["interrupted"];
   if (reason.raw || !standIns.includes(reason.unified)) {
     modelsWithFinishReasons.add(model);

@@ -190,8 +190,7 @@ export class DurableTools {
     const { attempt, run } = this.#call;
     if (step || !run.replaying) attempt.warn("tool failed; its model gets the error", { tool: name, error });
     const frame = step && (stepFrames.get(step) ?? runningSteps.get(step));
-    if (frame && attempt.host.tracebacks && attempt.job.traceback_hint)
-      frame.hints = { traceback: tracebackOf(error) ?? describe(error) };
+    if (frame && attempt.host.tracebacks) frame.hints = { traceback: tracebackOf(error) ?? describe(error) };
   }
 
   /** The step's own check sees only the packed value, which has already lost what JSON cannot hold. */

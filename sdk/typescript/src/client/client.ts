@@ -16,7 +16,7 @@ import type { StreamChunk } from "../transcript.js";
 import { checkConnection, checkUrl, type ConnectionOptions, resolveConnection } from "../transport/connection.js";
 import { download, Item, Upload } from "../transport/large.js";
 import { isOverProxyLimit } from "../transport/proxies.js";
-import { checkNames } from "../transport/registry.js";
+import { checkNames, listed } from "../transport/registry.js";
 import { longPollMs, Sharing, throwIndefinite } from "../transport/sharing.js";
 import { requestGuard, Transport } from "../transport/transport.js";
 import { type Amounts, checkAmounts } from "../values/amounts.js";
@@ -332,7 +332,7 @@ export class Client {
         return await this.transport.call<wire.Job>("SignalOrSubmitJob", request, signal);
       } catch (cause) {
         const retries = cause instanceof HoldfastError && cause.code === "Busy" && performance.now() < giveUpAt;
-        if (!retries) throw explainUnsupported(cause, "signalOrSubmit needs storage format 4: upgrade the cluster");
+        if (!retries) throw cause;
       }
       // If the signal ends the sleep, the next try throws its reason.
       await sleep(retryDelay(tries), undefined, { signal }).catch(() => undefined);
@@ -348,23 +348,14 @@ export class Client {
     if (jobId === "") throw new TypeError("jobId must not be empty");
     if (Object.values<unknown>(labels ?? {}).includes(undefined)) throw new TypeError("a label must not be undefined");
     const filter = { kind, labels: labels && { ...labels }, process_id: jobId };
-    let token = "";
-    do {
-      const page = await this.#listQuestions({ filter, page: { token } }, signal);
-      for (const question of page.questions) {
-        signal?.throwIfAborted();
-        yield questionOf(question);
-      }
-      token = page.next_page_token;
-    } while (token);
-  }
-
-  async #listQuestions(request: object, signal: AbortSignal | undefined): Promise<wire.QuestionPage> {
-    try {
-      return await this.transport.call<wire.QuestionPage>("ListQuestions", request, signal);
-    } catch (cause) {
-      throw explainUnsupported(cause, "this cluster cannot list questions: upgrade all nodes");
-    }
+    for await (const question of listed<wire.OpenQuestion>(
+      this.transport,
+      "ListQuestions",
+      { filter },
+      "questions",
+      signal,
+    ))
+      yield questionOf(question);
   }
 
   /**
@@ -491,12 +482,6 @@ export class Client {
 function resultOf(job: Job): unknown {
   if (job.state !== "completed") throw new JobFailedError(job);
   return job.result ?? null;
-}
-
-/** A node of 0.3.0 reports only an unknown method. */
-function explainUnsupported(cause: unknown, message: string): unknown {
-  if (!(cause instanceof HoldfastError) || cause.code !== "Unsupported") return cause;
-  return new HoldfastError(cause.code, message, { definite: cause.definite, cause });
 }
 
 /** A logger can throw, as JSON.stringify does for the circular errors of HTTP clients. That must not affect a job. */

@@ -110,7 +110,7 @@ export class Limits {
 
   /**
    * Sets the limits that are given. An omitted one is unchanged, or follows the prefix that has applied to the key so
-   * far. Running jobs are not affected. Omitting `concurrency` or `rate` needs storage format 4.
+   * far. Running jobs are not affected.
    */
   async set(key: string, options: LimitOptions & KeyOptions): Promise<void> {
     checkNames("limits.set", options, limitNames);

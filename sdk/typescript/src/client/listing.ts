@@ -4,7 +4,6 @@ import type { CallOptions } from "../jobs/options.js";
 import { jobOfRecord, type ProcessRecord } from "../jobs/record.js";
 import { checkNames, listed } from "../transport/registry.js";
 import type { Transport } from "../transport/transport.js";
-import { HoldfastError } from "../values/errors.js";
 import type { Job } from "../values/job.js";
 
 /** A job must match all of the fields that are given. */
@@ -79,6 +78,8 @@ const choices = {
   order: ["newest", "finished", "duration", "attempts"],
 };
 
+type ViewedRecord = ProcessRecord & Required<Pick<ProcessRecord, "view">>;
+
 /** @internal */
 export async function* listJobs(
   transport: Transport,
@@ -91,8 +92,8 @@ export async function* listJobs(
   const [method, request] = order ? ["SearchProcesses", { query }] : ["ListProcesses", { filter }];
   let left = wanted.limit ?? Infinity;
   if (left === 0) return;
-  for await (const record of listed<ProcessRecord>(transport, method, request, "records", signal)) {
-    if (phase && phaseOf(record) !== phase) continue;
+  for await (const record of listed<ViewedRecord>(transport, method, request, "records", signal)) {
+    if (phase && record.view.phase !== phase) continue;
     yield jobOfRecord(record);
     if (--left === 0) return;
   }
@@ -135,11 +136,6 @@ function registryFilter(wanted: JobFilter): object {
     filter[field] = Math.max(1, time.getTime()); // 0 would mean no bound
   }
   return filter;
-}
-
-function phaseOf({ view }: ProcessRecord): string {
-  if (view) return view.phase;
-  throw new HoldfastError("Unsupported", "the node is too old to report phases: upgrade it", { definite: true });
 }
 
 interface WorkCount extends Pick<QueueStatus, "ready" | "running" | "waiting" | "failing"> {

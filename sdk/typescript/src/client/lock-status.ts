@@ -1,7 +1,6 @@
 // Lists and observes locks.
 import type { CallOptions } from "../jobs/options.js";
 import type { Logger } from "../runtime/logger.js";
-import { explainOldCluster } from "../transport/lock-channel.js";
 import { checkNames, listed } from "../transport/registry.js";
 import { longPollMs } from "../transport/sharing.js";
 import { isTransient, requestTimeoutMs, type Transport } from "../transport/transport.js";
@@ -38,12 +37,8 @@ export async function* listLocks(
   checkNames("listLocks", options, ["name", "prefix", "held"]);
   const { name, prefix, held, signal } = options;
   const request = { filter: { name, prefix, held } };
-  try {
-    for await (const lock of listed<wire.LockStatus>(transport, "ListLocks", request, "locks", signal))
-      yield statusOf(lock);
-  } catch (error) {
-    throw explainOldCluster(error);
-  }
+  for await (const lock of listed<wire.LockStatus>(transport, "ListLocks", request, "locks", signal))
+    yield statusOf(lock);
 }
 
 /** @internal */
@@ -58,11 +53,8 @@ export async function* observeLocks(
   let cursor = "";
   const awaitChanges = async (): Promise<LockStatus[]> => {
     const request = { filter: { name, prefix }, cursor, wait_ms: longPollMs };
-    const changes = await transport
-      .send<wire.LockChanges>("AwaitLockChanges", request, longPollMs + requestTimeoutMs, signal)
-      .catch((error: unknown) => {
-        throw explainOldCluster(error);
-      });
+    const timeoutMs = longPollMs + requestTimeoutMs;
+    const changes = await transport.send<wire.LockChanges>("AwaitLockChanges", request, timeoutMs, signal);
     const locks = changes.relist ? await relist(transport, options, held) : changes.locks.map(statusOf);
     cursor = changes.cursor;
     return locks;

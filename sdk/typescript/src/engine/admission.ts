@@ -1,7 +1,6 @@
 // The wait of a step for its permit. Spec 13.6.
 import type { Meter } from "../jobs/permits.js";
 import { Parked } from "../runtime/aborts.js";
-import { codes } from "../values/codes.js";
 import type { Attempt } from "./attempt.js";
 import { clearance } from "./calls.js";
 import type { Context } from "./context.js";
@@ -24,12 +23,6 @@ interface Applicant {
 export async function awaitPermit(attempt: Attempt, caller: Context, applicant: Applicant): Promise<boolean> {
   const { path, ticket, meter, resumes } = applicant;
   const { cancellation, exchange, journal } = attempt;
-  if (!attempt.job.traced) {
-    attempt.fail(
-      codes.unsupported,
-      `step "${path}" has limitKeys, estimate or once, which need storage format 4: upgrade the cluster`,
-    );
-  }
   // A canceled function is entered only to clean up, so the cancellation must not end its wait.
   const cleansUp = resumes && caller.signal.aborted && cancellation.reason !== undefined;
   const context = cleansUp ? { ...caller, signal: attempt.cleanupSignal } : caller;

@@ -138,7 +138,7 @@ export class Attempt implements AttemptState {
     this.permits.onRelease = shortLived(() => this.#recordReleases());
     this.exchange = new Exchange(
       this.journal,
-      job.traced ? trace : undefined,
+      trace,
       this.permits,
       (request) => this.#advance(request),
       () => this.changed(),
@@ -414,7 +414,7 @@ export class Attempt implements AttemptState {
       if (upload && !(await this.#store(what, [upload]))) return this.#finish(this.#halt ?? release);
       fields = { [upload ? `large_${field}` : field]: upload ?? outcome.result, unreached: outcome.unreached };
       const undelivered = undeliveredTo(this.root.frame, this.journal);
-      if (undelivered.length > 0 && this.job.traced) fields = { ...fields, undelivered };
+      if (undelivered.length > 0) fields = { ...fields, undelivered };
     }
     const { held } = this;
     const reply = await this.#request("FinishJobs", held ? fields : release);
@@ -671,7 +671,7 @@ export class Attempt implements AttemptState {
   }
 
   withTraceback(failure: wire.Failure, error: unknown, site?: Error): wire.Failure {
-    if (!this.host.tracebacks || !this.job.traced || failure.snooze) return failure;
+    if (!this.host.tracebacks || failure.snooze) return failure;
     return { ...failure, traceback: tracebackOf(error, site) };
   }
 

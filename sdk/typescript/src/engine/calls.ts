@@ -82,7 +82,7 @@ export function enterNamed<T>(
 /** Begins a call or a wait. `origin` is the path of its `called`, and `outcome` is the recorded one, if any. */
 export function open(attempt: Attempt, order: Order, path: string, origin: string, outcome?: wire.Call): Ticket {
   const { journal, reactions, rules } = attempt;
-  // The entries of an older worker have no events.
+  // The entries of 0.3.0 and earlier have no events.
   const live = !order.behind && (rules.strict || journal.unreached.size === 0);
   const reaction = reactions.current;
   reaction.hasCalled = true;

@@ -37,7 +37,7 @@ export class Continuation {
   }
 
   get due(): boolean {
-    return this.#attempt.job.traced === true && this.caughtUp && this.#attempt.journal.isLong();
+    return this.caughtUp && this.#attempt.journal.isLong();
   }
 
   /** Resolves with the handler's result or, once that is `requested`, with the next input. */
@@ -79,8 +79,6 @@ export class Continuation {
     if (frame.parent) this.#reject(`the call is inside step "${displayPath(frame.path)}": make it in the handler`);
     if (item) this.#reject("the call is inside an item of run.map: make it after the map has returned");
     if (!alone) this.#reject("a step or wait is still in progress: await it first, or use run.select for a race");
-    if (!this.#attempt.job.traced)
-      this.#attempt.fail(codes.unsupported, "continueAsNew needs storage format 4: upgrade the cluster");
     this.#callsMade = frame.callsMade;
     this.#end(input);
   }

@@ -49,6 +49,8 @@ export interface Request {
   on_suspend?: object[];
 }
 
+type Tracing = Pick<Request, "store_trace" | "provisional"> & { trace: wire.TraceEvent[] };
+
 /** Returns undefined if the attempt is over. */
 type Advance = (request: Request) => Promise<wire.Status | undefined>;
 
@@ -56,7 +58,7 @@ type Advance = (request: Request) => Promise<wire.Status | undefined>;
 export class Exchange {
   readonly #journal: Journal;
   /** It is undefined if the cluster cannot store one. */
-  readonly #trace: Trace | undefined;
+  readonly #trace: Trace;
   readonly #permits: Permits;
   readonly #advance: Advance;
   readonly #changed: () => void;
@@ -76,7 +78,7 @@ export class Exchange {
   /** The last request asked for a suspension, and the node has not declined it. */
   suspending = false;
 
-  constructor(journal: Journal, trace: Trace | undefined, permits: Permits, advance: Advance, changed: () => void) {
+  constructor(journal: Journal, trace: Trace, permits: Permits, advance: Advance, changed: () => void) {
     this.#permits = permits;
     this.#trace = trace;
     this.#journal = journal;
@@ -139,7 +141,7 @@ export class Exchange {
   /** Resolves when the events so far are stored, even if that takes a write of its own. */
   storeTrace(): Promise<void> {
     this.#changed();
-    return new Promise((resolve, reject) => this.#storing.push({ length: this.#trace?.length ?? 0, resolve, reject }));
+    return new Promise((resolve, reject) => this.#storing.push({ length: this.#trace.length, resolve, reject }));
   }
 
   /** Resolves when a step may start: the earlier records are stored, and the job is not being suspended. */
@@ -177,9 +179,9 @@ export class Exchange {
     if (this.#request) return;
     const due = this.waiting && (this.#waitsDue || (suspend && !this.#declined));
     if (this.#records.length === 0 && this.#storing.length === 0 && !due) return;
-    const trace = this.#trace?.unstored() ?? [];
+    const trace = this.#trace.unstored();
     // An entry must not be stored before the events that led to it, so a backlog goes first, by itself.
-    const backlog = this.#trace !== undefined && this.#trace.stored + trace.length < this.#trace.length;
+    const backlog = this.#trace.stored + trace.length < this.#trace.length;
     const records = backlog ? [] : this.#records.splice(0, fitting(this.#records, maxRecordsPerRequest));
     // A wait must not arrive before the record that starts it.
     const withWaits = !backlog && this.waiting && (this.#waitsDue || (suspend && !this.#declined));
@@ -190,7 +192,7 @@ export class Exchange {
       this.#declined = false;
     }
     const waiters = withWaits ? this.#waitersByPath() : new Map<string, Waiter>();
-    const tracing = this.#trace && {
+    const tracing = {
       trace,
       store_trace: backlog || this.#storing.length > 0 || undefined,
       provisional: this.suspending || undefined,
@@ -213,13 +215,13 @@ export class Exchange {
     return chosen;
   }
 
-  async #exchange(records: PendingRecord[], waiters: Map<string, Waiter>, tracing?: Partial<Request>): Promise<void> {
+  async #exchange(records: PendingRecord[], waiters: Map<string, Waiter>, tracing: Tracing): Promise<void> {
     const waits = Array.from(waiters.values(), waitOf);
     const releases = this.suspending ? this.#permits.onSuspend() : [];
     const on_suspend = releases.length > 0 ? releases : undefined;
     const status = await this.#advance({ records, waits, suspend: this.suspending, ...tracing, on_suspend });
     if (status) this.suspending = false;
-    this.#traceStored(status, tracing?.trace?.length ?? 0);
+    this.#traceStored(status, tracing.trace.length);
     for (const [i, record] of records.entries()) {
       this.#unstored.delete(record);
       const news = status?.recorded[i];
@@ -262,7 +264,6 @@ export class Exchange {
   }
 
   #traceStored(status: wire.Status | undefined, sent: number): void {
-    if (!this.#trace) return;
     if (status?.trace_stored) this.#trace.stored += sent;
     for (const caller of this.#storing.splice(0)) {
       if (!status) caller.reject(new Parked());

@@ -99,7 +99,7 @@ export class Wait<T = unknown> {
   constructor(attempt: Attempt, context: Context, future: PlainFuture<T>) {
     this.#attempt = attempt;
     this.#context = context;
-    this.#repeats = future.type === "child" && attempt.job.traced === true;
+    this.#repeats = future.type === "child";
     this.future = future;
     this.#number = context.frame.waits.get(future.path) ?? 1;
   }

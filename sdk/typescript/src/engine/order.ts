@@ -45,7 +45,7 @@ export interface Ticket extends Opening {
   readonly called: Event | undefined;
   /** The `received`, or else the `gave_up`, at which an earlier run got the outcome. */
   readonly ended: Event | undefined;
-  /** It has an outcome, but no event, because an older worker has recorded it. */
+  /** It has an outcome, but no event, as in a journal of 0.3.0 or earlier. */
   readonly untraced: boolean;
   readonly early: boolean;
   /** It has an outcome, but no `received` of its own, as when a future is awaited again. */

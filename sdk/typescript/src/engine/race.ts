@@ -25,7 +25,7 @@ export class Race {
 
   enter(ticket: Ticket, ready: Readiness): void {
     const { order, path, ended, live } = ticket;
-    // A wait that the trace does not place may have lost under an older worker, and that has to stand.
+    // A wait that the trace does not place may have lost in a run that stored no trace, and that has to stand.
     if ((!ended && !live) || order.eventsOf(path).waived) return;
     const index = this.#entrants.findLastIndex((other) => isEarlier(ready, other.ready));
     this.#entrants.splice(index + 1, 0, { ticket, ready });

@@ -20,7 +20,7 @@ const noticeableWorkMs = 250;
 const maxNamesInWarning = 20;
 
 export function rulesFor(job: wire.Attempt, host: Host, trace: Trace, beganAt: number): Rules {
-  const strict = job.strict === true && job.traced === true;
+  const strict = job.strict === true;
   // Waiting for a call that never comes must not use up the attempt.
   const attemptMs = job.timeout_ms || Infinity;
   const delays = { ...host.delays, timeoutMs: Math.min(host.delays.timeoutMs, attemptMs / 8) };
@@ -90,7 +90,7 @@ export class Replay {
     const items = itemsAround(context.item);
     for (const item of items) item.position = called?.position ?? Infinity;
     if (order.missing) {
-      // The entries of an older worker have no events.
+      // The entries of 0.3.0 and earlier have no events.
       if (isNew && !journal.get(path) && !context.signal.aborted) this.#restarts.leaves(order);
       else if (called) this.#restarts.repeats(order, called);
       if (this.#attempt.halted) throw new Parked();
@@ -147,7 +147,7 @@ export class Replay {
   /** Reports whether a call began after the handler had received a cancellation. */
   isCleanup(order: Order, path: string): true | undefined {
     const { canceled = Infinity } = this.#attempt.rules.trace;
-    if (!this.#attempt.rules.canceled || !this.#attempt.job.traced) return undefined;
+    if (!this.#attempt.rules.canceled) return undefined;
     return (order.eventsOf(path).called?.position ?? Infinity) >= canceled || undefined;
   }
 
@@ -224,9 +224,8 @@ export class Replay {
     for (const { type, path } of waived) if (type === "called") this.#removed.add(path);
     const names = waived.slice(0, maxNamesInWarning).map(({ path }) => `"${displayPath(path)}"`);
     const message = describe(`the replay stopped waiting for the recorded calls ${names.join(", ")}`);
-    const { exchange, job } = this.#attempt;
     this.#attempt.warn("replay timed out waiting for recorded calls", { calls: names.join(", ") });
-    if (job.traced) void exchange.record({ warning: { code: codes.replayTimeout, message } });
+    void this.#attempt.exchange.record({ warning: { code: codes.replayTimeout, message } });
   }
 
   /** The run of the handler is over. The calls that it never made must not delay the other jobs of its kind. */

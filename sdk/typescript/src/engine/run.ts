@@ -1,5 +1,5 @@
 import type { JobDefinition } from "../jobs/definition.js";
-import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "../jobs/options.js";
+import { jobSpec, type SpawnOptions, withDefaults } from "../jobs/options.js";
 import { childPath, endPath } from "../jobs/path.js";
 import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } from "../jobs/prompt.js";
 import type { Asking, Future, Futures, Run } from "../jobs/run.js";
@@ -89,7 +89,7 @@ export class PlainRun implements Run {
   ): Promise<unknown> {
     const attempt = this.#attempt;
     const { kind } = attempt.host;
-    if (kind.version === undefined && attempt.job.traced) {
+    if (kind.version === undefined) {
       kind.warnOnce("handler has steps but no version; declare one, so that its replays are checked");
     }
     // A replay of recorded steps must not pay for their stacks.
@@ -143,11 +143,6 @@ export class PlainRun implements Run {
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
-      if (!attempt.job.traced && budgetSpec(withDefaults(defaults, options)))
-        attempt.fail(
-          codes.unsupported,
-          `child "${path}" has a budget, which needs storage format 4: upgrade the cluster`,
-        );
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
       if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
@@ -161,7 +156,7 @@ export class PlainRun implements Run {
         job: spec,
         detached: options.detached,
         cleanup: options.compensating === true || attempt.context.cleanup,
-        compensating: options.compensating === true && attempt.job.traced ? true : undefined,
+        compensating: options.compensating === true,
       };
       write({ spawn, after: attempt.journal.lastFailure?.path }, upload).then(
         (call) => submission.end({ id: call.child_id }),
@@ -219,7 +214,7 @@ export class PlainRun implements Run {
         attempt.fail(codes.invalidStep, `question "${path}": send must be a function`);
       checkPayload(attempt, path, options.payload);
       const start = () => {
-        // The short form was released without this check.
+        // Only the form with options is checked.
         if (args.length === 1) checkSchema(attempt, path, schema);
         return record(attempt, context, { path, question: true, prompt: promptOf(attempt, path, options, schema) });
       };

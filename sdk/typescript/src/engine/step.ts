@@ -162,7 +162,7 @@ async function prepare(attempt: Attempt, context: Context, spec: StepSpec): Prom
   attempt.recordInterruptions(context.frame, { followed: true });
   await attempt.exchange.barrier({ sql: spec.sql !== undefined });
   // A replay that is canceled enters the step around a SQL step only if it knows of that call.
-  const enclosed = spec.sql !== undefined && context.frame.parent !== undefined && attempt.job.traced;
+  const enclosed = spec.sql !== undefined && context.frame.parent !== undefined;
   if (enclosed || attempt.replay.storesStart(spec.ticket)) await attempt.exchange.storeTrace();
 }
 
@@ -178,7 +178,7 @@ async function recover(attempt: Attempt, context: Context, frame: Frame, spec: S
   const cleanup = attempt.replay.isCleanup(spec.ticket.order, spec.path);
   await endRun(attempt, context, frame);
   const after = attempt.journal.lastFailure?.path;
-  await recordResult(attempt, frame, spec, result, { after, cleanup, ...detailsFor(attempt, spec) });
+  await recordResult(attempt, frame, spec, result, { after, cleanup, ...detailsOf(spec) });
 }
 
 /** The driver's timers and connections belong to the step, and not to the function around it. */
@@ -200,9 +200,9 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
-  const jitter = spec.jitter && attempt.job.traceback_hint ? true : undefined; // a node of 0.4.0 rejects the field
+  const jitter = spec.jitter ? true : undefined;
   // The function may change its arguments.
-  const details = detailsFor(attempt, spec);
+  const details = detailsOf(spec);
   const startedAt = performance.now();
   let run = await callFunction(attempt, context, frame, spec);
   if (spec.sql && "error" in run) {
@@ -215,7 +215,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const cleanup = replay.isCleanup(ticket.order, ticket.path);
   await endRun(attempt, context, frame, "error" in run ? attempt.failureOf(run.error) : undefined);
 
-  const deliveries = attempt.job.traced ? deliveriesOf(frame) : {};
+  const deliveries = deliveriesOf(frame);
   if ("result" in run) {
     await recordResult(attempt, frame, spec, run.result, { after, took_ms, cleanup, ...details, ...deliveries });
     return { outcome: "completed" };
@@ -246,11 +246,6 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
   return endingOf(failure, call.done);
-}
-
-/** A node of 0.3.0 would reject the fields. */
-function detailsFor(attempt: Attempt, spec: StepSpec): Details {
-  return attempt.job.traced ? detailsOf(spec) : {};
 }
 
 async function recordResult(
@@ -320,7 +315,7 @@ async function callFunction(
   stepFrames.set(step, frame);
   const produce = async (...tx: [unknown?]) => {
     const returned = contexts.run(context, fn, step, ...tx);
-    // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.
+    // In a lenient job, this wait neither repeats the function nor times out.
     if (returned instanceof PlainFuture && !attempt.rules.strict) frame.pinnedBy = returned.path;
     const waiting = frame.pinnedBy ? { ...context, signal: outer.signal, timeout: outer.timeout } : context;
     // A future makes its call when it is awaited, which has to be inside the step.

@@ -61,7 +61,7 @@ export class Streams {
 
   #add(frame: Frame, stream: string, text: string, sender: typeof send): void {
     const attempt = this.#attempt;
-    const source = frame.parent ? frame.path : handlerSource(frame, attempt.job.traced);
+    const source = frame.parent ? frame.path : handlerSource(frame);
     const replaying = !frame.parent && !this.#advanced && attempt.journal.unreached.size > 0;
     const write = () => sender(this.#output, frame, stream, source, text);
     if (replaying) this.#held.push(write);
@@ -108,7 +108,7 @@ export class Streams {
   }
 }
 
-/** A worker of 0.3.0 goes by the first number, and another language by the second. */
-function handlerSource({ callsMade, namedCalls }: Frame, traced = false): string {
-  return traced && namedCalls > 0 ? `/${callsMade}@${namedCalls}` : `/${callsMade}`;
+/** A worker in another language goes by the second number. */
+function handlerSource({ callsMade, namedCalls }: Frame): string {
+  return namedCalls > 0 ? `/${callsMade}@${namedCalls}` : `/${callsMade}`;
 }

@@ -39,7 +39,7 @@ export class Suspensions {
   readonly #disturbed = new Map<string, true>();
   /**
    * The worker learns to linger for late calls. A branch that polls beside a wait would otherwise need a replay for
-   * each of its pauses, and a cluster before storage format 4 does not store even the first.
+   * each of its pauses.
    */
   readonly #lingerByKind = new Map<string, number>();
   readonly #lingerByJob = new Map<string, number>();
@@ -70,8 +70,8 @@ export class Suspensions {
     remember(this.#lateCalls, job, { call, recurs: history?.call.path === call.path });
   }
 
-  lingerMs({ kind, lease, traced, late_call }: wire.Attempt): number {
-    if (traced && !late_call) return this.#delays.lingerMs;
+  lingerMs({ kind, lease, late_call }: wire.Attempt): number {
+    if (!late_call) return this.#delays.lingerMs;
     return this.#lingerByJob.get(lease.job_id) ?? this.#lingerByKind.get(kind) ?? this.#delays.lingerMs;
   }
 
@@ -169,17 +169,16 @@ export class Suspensions {
   }
 
   /** Wakes a job that was suspended too early. It might otherwise wait for the reply to a request it never sent. */
-  async wake({ kind, lease, traced }: wire.Attempt, { path, at_ms, idleMs }: Late): Promise<void> {
+  async wake({ kind, lease }: wire.Attempt, { path, at_ms, idleMs }: Late): Promise<void> {
     const { job_id: job, fencing_token } = lease;
     this.#logger.warn("handler was still running when its job was suspended; move slow code into a step", { job });
     if (this.#confirmations.get(job)?.fencingToken === fencing_token) this.#withdraw(job);
     const late = { path: path === "" || Buffer.byteLength(path) > maxPathBytes ? unnamedCall : path, at_ms };
-    if (traced) this.#noteLateCall(lease, late);
+    this.#noteLateCall(lease, late);
     const deferred = this.#unwindings.get(job);
     if (deferred?.fencingToken === fencing_token) deferred.unwind();
     this.#learn(kind, job, Math.ceil(2 * idleMs + 250));
-    const update = traced ? { suspension: { fencing_token, late } } : { not_before: {} };
-    await this.#update("failed to wake job", job, update);
+    await this.#update("failed to wake job", job, { suspension: { fencing_token, late } });
   }
 
   #learn(kind: string, job: string, lingerMs: number): void {

@@ -1,5 +1,4 @@
 // Unwinds the handler of an attempt that is over, so that its finally blocks free limiters and locks.
-import { createHook } from "node:async_hooks";
 import { excuseRejections, own } from "../jobs/rejections.js";
 import { Parked } from "../runtime/aborts.js";
 import { promiseHooks } from "../runtime/runtime.js";
@@ -73,7 +72,7 @@ export class Unwinding {
   #schedule(): void {
     if (++this.#rounds > maxRounds) return;
     setImmediate(() => {
-      installHooks();
+      prepareUnwinding();
       react(this.#root);
       inThisTurn.add(this);
       setImmediate(() => inThisTurn.delete(this));
@@ -93,8 +92,6 @@ const unwindings = new WeakMap<Frame, Unwinding>();
 /** The unwindings that have rejected calls in this turn of the event loop. */
 const inThisTurn = new Set<Unwinding>();
 const guards = new WeakSet<Promise<unknown>>();
-/** Deno reports the version of Node that it imitates, which may be older than the SDK requires. */
-const nodeVersion = parseInt(process.versions.node);
 let installed = false;
 
 function react(root: Frame): void {
@@ -103,22 +100,15 @@ function react(root: Frame): void {
   afterMicrotasks(() => reacting.delete(root));
 }
 
-/** Node 24 calls no hook for an await that began before the hook was installed. */
+/** Node calls no hook for an await that began before the hook was installed. */
 export function prepareUnwinding(): void {
-  if (nodeVersion >= 24) installHooks();
-}
-
-function installHooks(): void {
   if (installed) return;
   installed = true;
   if (!promiseHooks) {
     excuseRejections(followsUnwinding);
     return;
   }
-  // Before Node 24, only an async hook is sure to run once the context has been entered. From then on, it
-  // misses the promises that were created before it was enabled.
-  if (nodeVersion < 24) createHook({ before: markReaction }).enable();
-  else promiseHooks.onBefore(markReaction);
+  promiseHooks.onBefore(markReaction);
   promiseHooks.onSettled(guardRejection);
 }
 

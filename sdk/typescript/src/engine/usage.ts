@@ -36,7 +36,5 @@ function count(attempt: Attempt, amounts: Amounts, bound: Frame | undefined): st
     const maybeQueued = !bound && !attempt.halted && [...attempt.steps].some((step) => step.working);
     return maybeQueued && attempt.job.budgeted ? [message] : [];
   }
-  if (attempt.job.traced) return frame.meter?.report(amounts) ?? [];
-  attempt.host.kind.warnOnce("usage is not counted: it needs storage format 4");
-  return [];
+  return frame.meter?.report(amounts) ?? [];
 }

@@ -30,8 +30,7 @@ export class Warnings {
     if (places.has(place) || places.size === maxPlacesPerCode) return;
     this.#places.set(code, places.add(place));
     attempt.warn(message, { code });
-    if (attempt.job.traced && attempt.recording)
-      void attempt.exchange.record({ warning: { code, message: describe(message) } });
+    if (attempt.recording) void attempt.exchange.record({ warning: { code, message: describe(message) } });
   }
 
   /** Returns why a value must not be stored. Only a strict job minds a change: another gets a warning. */

@@ -185,7 +185,7 @@ function recordedFor({ journal }: ValueChecker, path: string) {
 /** Reports whether the cluster can store the record. */
 function record(attempt: ValueChecker, path: string, recorded: Recorded): boolean {
   const result = new Encoded(stringify(recorded));
-  if (!attempt.job.traced || Buffer.byteLength(result.text) > maxRecordBytes || unstorable(result)) return false;
+  if (Buffer.byteLength(result.text) > maxRecordBytes || unstorable(result)) return false;
   attempt.recordDefaults(path, result, recorded.parts.length > 0);
   return true;
 }

@@ -138,8 +138,7 @@ export function failureKind({ onFailure }: JobOptions): string | undefined {
 /** @internal */
 export const budgetFlags = ["waitForBudget", "cancelOverBudget", "lockBudget"] as const;
 
-/** @internal The fields that are not in use are absent, because an older node would reject them. */
-export function budgetSpec(options: JobOptions): object | undefined {
+function budgetSpec(options: JobOptions): object | undefined {
   const budget = checkAmounts("budget", options.budget);
   for (const flag of budgetFlags) if (!budget && options[flag]) throw new TypeError(`${flag} needs a budget`);
   if (!budget) return undefined;

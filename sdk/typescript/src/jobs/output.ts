@@ -290,7 +290,7 @@ export class Outbox {
           writes = writes.filter(({ output }) => output.persists(tries, error));
           if (writes.length > 0)
             await sleep(retryDelay(tries, error instanceof HoldfastError ? error.retryAfterMs : 0));
-        } else if (writes.length > 1 && error.code !== "Unsupported") {
+        } else if (writes.length > 1) {
           // One attempt's mistake must not cost the others their text.
           for (const write of writes.splice(0)) await this.#send([write]);
         } else {

@@ -26,7 +26,7 @@ export interface AskOptions {
   validate?: boolean;
   /**
    * Only these people, groups or credentials may answer: 1 to 32 full names, such as `group/corp/finance`. It needs
-   * TLS or a test cluster with `answerAs`, and storage format 5, or 6 for people and groups.
+   * TLS or a test cluster with `answerAs`.
    */
   approvers?: readonly string[];
   /** Runs as a step, and passes on the `number` that `Holdfast.answer` takes, for example in a mail. */
@@ -54,16 +54,6 @@ export function promptOf(
     attempt.warnings.add(codes.answerUnchecked, `a question has no schema: ${advice}`);
   }
   const given = Boolean(title) || payload !== undefined || jsonSchema !== undefined || Boolean(validate);
-  if (!attempt.job.traced) {
-    if (approvers !== undefined)
-      attempt.fail(
-        codes.unsupported,
-        `question "${path}" has approvers, which need storage format 5, or 6 for people and groups: upgrade the cluster`,
-      );
-    if (!given) return undefined;
-    const problem = "has a title, payload, jsonSchema or validate, which need storage format 4: upgrade the cluster";
-    attempt.fail(codes.unsupported, `question "${path}" ${problem}`);
-  }
   const prompt = orInvalid(attempt, path, () => encodePrompt(options, schema));
   if (prompt.payload) attempt.accept(`the payload of question "${path}"`, changeOf(payload));
   return given || prompt.schema || prompt.approvers ? prompt : undefined;
@@ -75,8 +65,7 @@ export function nextPromptOf(
   path: string,
   { jsonSchema, validate, approvers }: AskOptions,
   schema: Schema | undefined,
-): wire.Prompt | undefined {
-  if (!attempt.job.traced && approvers === undefined) return undefined;
+): wire.Prompt {
   // An empty one is sent too, because it replaces the schema of the first round.
   return orInvalid(attempt, path, () => encodePrompt({ jsonSchema, validate, approvers }, schema));
 }

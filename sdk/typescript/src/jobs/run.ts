@@ -168,7 +168,7 @@ export interface Run<NextInput = unknown> {
 
   /**
    * Reports whether the journal has 1,000 finished calls, or 2 MiB of their values. It is a step with this name, so
-   * that a replay gets the same answer. It is always false on a cluster without storage format 4.
+   * that a replay gets the same answer.
    */
   shouldContinueAsNew(name: string): Promise<boolean>;
 

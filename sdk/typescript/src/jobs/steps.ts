@@ -19,7 +19,7 @@ export interface StepOptions {
   backoff?: Backoff;
   /**
    * Shortens each backoff, but no `afterMs`, by a random part of up to a half.
-   * It is the default in workflows, and needs nodes newer than 0.4.0.
+   * It is the default in workflows.
    */
   jitter?: boolean;
   /** Aborts the signal of each run. A run that then throws has failed with `step_timeout`, and is retried. */

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isDead, onSameHost, ownLiveness } from "../runtime/liveness.js";
 import type { Logger } from "../runtime/logger.js";
 import { bootClock, retryDelay } from "../runtime/time.js";
-import { explainOldCluster, type LockRequest } from "../transport/lock-channel.js";
+import type { LockRequest } from "../transport/lock-channel.js";
 import { isTransient, requestTimeoutMs } from "../transport/transport.js";
 import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
@@ -16,8 +16,6 @@ const maxCallWaitMs = 2000;
 const holderCheckMs = 250;
 /** How long after the limit of the wait a failed call is repeated. It covers an election. */
 const limitGraceMs = 2000;
-/** A new cluster starts with storage format 1, and upgrades it within moments. */
-const formatGraceMs = 3000;
 
 /** The lease is trusted from `sentAt`. */
 export interface Grant {
@@ -60,8 +58,7 @@ export class LockWaiter {
 
   /** Returns the grant, or the last outcome once the limit has passed. Without a grant, call `abandon`. */
   async wait(): Promise<Grant | wire.LockOutcome> {
-    const { name, ttlMs, temporary } = this.#request;
-    let unsupportedAt: number | undefined;
+    const { name, ttlMs } = this.#request;
     for (let failures = 0; ;) {
       let delayMs: number;
       try {
@@ -82,13 +79,8 @@ export class LockWaiter {
         delayMs = Math.min(outcome.retry_after_ms, Math.max(0, this.#leftMs));
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
-        if (error.code === "Unsupported") {
-          unsupportedAt ??= performance.now();
-          if (!temporary || performance.now() > unsupportedAt + formatGraceMs)
-            throw explainOldCluster(error, temporary);
-        } else if (!isTemporary(error) || this.#leftMs + limitGraceMs <= 0) {
-          throw error;
-        } else if (failures === 0 && error.code !== "SessionExpired") {
+        if (!isTemporary(error) || this.#leftMs + limitGraceMs <= 0) throw error;
+        if (failures === 0 && error.code !== "SessionExpired") {
           // A wrong address or certificate also looks like an outage.
           this.#logger.warn("failed to acquire lock; will retry", { lock: name, error: describe(error) });
         }

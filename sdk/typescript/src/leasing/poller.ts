@@ -53,12 +53,12 @@ export class Poller {
   get #partial(): object | undefined {
     const { worker } = this.#link.config;
     const { stalledKinds } = this.#lent;
-    const kinds = new Set([...worker.kinds, ...(worker.workflows ?? []).map(({ kind }) => kind)]);
+    const kinds = new Set([...worker.kinds, ...worker.workflows.map(({ kind }) => kind)]);
     if (stalledKinds.size === 0 || stalledKinds.size === kinds.size) return undefined;
     return {
       kinds: worker.kinds.filter((kind) => !stalledKinds.has(kind)),
-      handler_versions: worker.handler_versions?.filter(({ kind }) => !stalledKinds.has(kind)),
-      workflows: worker.workflows?.filter(({ kind }) => !stalledKinds.has(kind)),
+      handler_versions: worker.handler_versions.filter(({ kind }) => !stalledKinds.has(kind)),
+      workflows: worker.workflows.filter(({ kind }) => !stalledKinds.has(kind)),
     };
   }
 
@@ -93,7 +93,6 @@ export class Poller {
 
   /** Polls until `stop` is aborted, and returns when every leased job is with the worker or released. */
   async run(): Promise<void> {
-    const link = this.#link;
     this.#stop.addEventListener("abort", () => this.#wake());
     while (!this.#stop.aborted) {
       const plan = this.#plan();
@@ -105,7 +104,6 @@ export class Poller {
       const { attempts, sentAt } = await this.#poll(plan);
       this.#reserved = 0;
       for (const job of attempts) {
-        link.traced = job.traced === true;
         if (job.time_left_ms !== undefined) job.may_time_out_at = sentAt + job.time_left_ms;
       }
       const leased = attempts.map((job) => ({ held: this.#leases.add(job, sentAt), job }));
@@ -116,10 +114,8 @@ export class Poller {
   }
 
   #plan(): Plan {
-    const { config, traced } = this.#link;
-    if (!config.prefetch) return this.#prefetcher.plan(this.#free, 0, false);
-    // Only a cluster with storage format 4 is sure to have no node that rejects the field.
-    return this.#prefetcher.plan(this.#free, this.#lent.stalled, traced && this.#lent.stalledKinds.size === 0);
+    if (!this.#link.config.prefetch) return this.#prefetcher.plan(this.#free, 0, false);
+    return this.#prefetcher.plan(this.#free, this.#lent.stalled, this.#lent.stalledKinds.size === 0);
   }
 
   #start(jobs: Leased[]): void {
@@ -149,7 +145,7 @@ export class Poller {
     for (let tries = 0; !stop.aborted; tries++) {
       try {
         // A poll that waited would prefetch the jobs that other idle workers could start.
-        if (plan.prefetch > 0) return await send(link.traced ? plan : { ...plan, prefetch: 0 }, 0, tries, stop);
+        if (plan.prefetch > 0) return await send(plan, 0, tries, stop);
         // A lender may have returned since the first try.
         this.#reserved = Math.max(this.#plan().slots, 1);
         return await send({ slots: this.#reserved, prefetch: 0 }, waitMs, tries, stop);

@@ -9,7 +9,7 @@ import type { Link } from "./link.js";
 const secondSweepMs = 1000;
 const sweepIntervalMs = 10_000;
 
-/** Recovers the jobs of the dead workers on this host, for as long as this worker sends its liveness. */
+/** Recovers the jobs of the dead workers on this host, if this worker sends its liveness. */
 export async function reclaimJobs(link: Link, stop: AbortSignal): Promise<void> {
   for (let sweeps = 0, failures = 0; link.liveness && !stop.aborted;) {
     let delayMs = sweepIntervalMs * (0.5 + Math.random());
@@ -19,8 +19,7 @@ export async function reclaimJobs(link: Link, stop: AbortSignal): Promise<void> 
       if (++sweeps === 1) delayMs = secondSweepMs;
     } catch (error) {
       const known = error instanceof HoldfastError ? error : undefined;
-      if (known?.code === "Unsupported") link.stopReclaiming(error);
-      else if (known && isTransient(known)) delayMs = retryDelay(failures++, known.retryAfterMs);
+      if (known && isTransient(known)) delayMs = retryDelay(failures++, known.retryAfterMs);
       else link.retrying("ReclaimJobs", error);
     }
     await sleep(delayMs);

@@ -19,25 +19,15 @@ export function shared<T>(name: string, create: () => T): T {
   return Reflect.get(owner, key) as T;
 }
 
-/**
- * Makes `instanceof` accept the errors of the same class in other copies of the package. Those of 0.3.0 have no
- * brand, and an application may have a class of the same name, so they are recognized by the `source` of theirs.
- */
-export function brandErrors(type: { prototype: Error }, name: string, source?: RegExp): void {
+/** Makes `instanceof` accept the errors of the same class in other copies of the package. */
+export function brandErrors(type: { prototype: Error }, name: string): void {
   const brand = Symbol.for(`holdfast-sdk.${name}`);
-  const isReleased = (text: string) => text.includes(`"${name}"`) && source?.test(text);
   Object.defineProperty(type.prototype, brand, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {
     value(this: unknown, value: unknown) {
       // The application's subclasses inherit this method.
       if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
-      return isError(value) && (brand in value || sourcesOf(value).some(isReleased));
+      return isError(value) && brand in value;
     },
   });
-}
-
-/** Returns the source of an object's class, and of those that it extends. */
-function sourcesOf(value: object): string[] {
-  const prototype = Reflect.getPrototypeOf(value);
-  return prototype ? [String(prototype.constructor), ...sourcesOf(prototype)] : [];
 }

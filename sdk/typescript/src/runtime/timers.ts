@@ -1,7 +1,6 @@
 // Tracks the native timers of handlers. One that is pending may be racing a wait, and unwinding
 // would reject that race before the timer can win it.
 import { AsyncResource, createHook } from "node:async_hooks";
-import nodeTimers from "node:timers";
 import { runtime } from "./runtime.js";
 
 /**
@@ -59,9 +58,7 @@ export function trackTimers(add: (timer: Timer) => void): () => void {
   const init = (_id: number, type: string, _trigger: number, resource: object) => {
     if (type === "Timeout") add(resource as Timer);
   };
-  // Versions of Node that do not know trackPromises have promise hooks anyway, for AsyncLocalStorage.
-  const callbacks = { init, trackPromises: false };
-  const hook = createHook(callbacks).enable();
+  const hook = createHook({ init, trackPromises: false }).enable();
   return () => hook.disable();
 }
 
@@ -72,25 +69,12 @@ let wrapped = false;
 function trackGlobalTimers(add: (timer: Timer) => void): () => void {
   // Other code may wrap the wrappers, so they stay.
   if (!wrapped) {
-    const probe: unknown = setTimeout(() => undefined);
-    if (typeof probe === "number") useNodeTimers();
     globalThis.setTimeout = new Proxy<typeof setTimeout>(setTimeout, { apply: startTracked });
     globalThis.setInterval = new Proxy<typeof setInterval>(setInterval, { apply: startTracked });
     wrapped = true;
   }
   trackers.add(add);
   return () => trackers.delete(add);
-}
-
-/** The timers of older versions of Deno are numbers, and a number does not tell whether it is pending. */
-function useNodeTimers(): void {
-  const { setTimeout, setInterval, clearTimeout, clearInterval } = nodeTimers;
-  Object.assign(globalThis, { setTimeout, setInterval, clearTimeout, clearInterval });
-  const deno = Reflect.get(globalThis, "Deno") as Record<"refTimer" | "unrefTimer", (id: number) => void>;
-  for (const name of ["refTimer", "unrefTimer"] as const) {
-    const original = deno[name];
-    deno[name] = (timer: unknown) => original(Number(timer));
-  }
 }
 
 function startTracked(start: (...args: never[]) => unknown, _this: unknown, [callback, ...rest]: unknown[]): Timer {

@@ -5,6 +5,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import type { ProcessRecord } from "../jobs/record.js";
+import { Pool } from "../transport/pool.js";
 import type { Transport } from "../transport/transport.js";
 import { parse, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
@@ -35,6 +36,7 @@ export class KillInjector {
   readonly #target: string | undefined;
   readonly #stop: () => void;
   readonly #server = createServer((incoming, response) => void this.#serve(incoming, response));
+  readonly #pool = new Pool({});
   readonly #inFlight = new Set<Promise<unknown>>();
   readonly #leases = new Map<string, wire.Lease>();
   readonly #names = new Map<string, string>();
@@ -60,6 +62,7 @@ export class KillInjector {
     this.#server.close().closeAllConnections();
     await Promise.allSettled(this.#inFlight);
     await this.death;
+    this.#pool.close();
   }
 
   async #serve(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -124,13 +127,14 @@ export class KillInjector {
   }
 
   async #forward({ incoming, body }: Request): Promise<Reply> {
-    const headers = ["content-type", "holdfast-accept"].map((name): [string, string] => [
-      name,
-      String(incoming.headers[name] ?? ""),
-    ]);
+    const headers = {
+      "content-type": incoming.headers["content-type"] ?? "",
+      "holdfast-accept": String(incoming.headers["holdfast-accept"] ?? ""),
+    };
     const url = `${this.#node.connection.nodes[0] ?? ""}${incoming.url ?? ""}`;
-    const response = await fetch(url, incoming.method === "GET" ? {} : { method: "POST", headers, body });
-    return { status: response.status, body: Buffer.from(await response.arrayBuffer()) };
+    const method = incoming.method === "GET" ? "GET" : "POST";
+    const reply = await this.#pool.send(url, { method, headers, body, signal: new AbortController().signal });
+    return { status: reply.status ?? 502, body: await reply.body() };
   }
 
   /** Each generation has its own kill points, because it may run other code in a step. */

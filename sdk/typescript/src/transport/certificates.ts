@@ -1,16 +1,9 @@
 // The certificates that a client presents and trusts.
 // `tls.setDefaultCACertificates` affects only the thread that calls it, so a worker passes the list to its own.
-import { readFileSync } from "node:fs";
 import tls, { type SecureContext } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../runtime/logger.js";
-import { type Connection, reloading, type Source } from "./connection.js";
-
-/** Node has both functions from 22.19 and 24.5. */
-const defaults = tls as {
-  getCACertificates?: () => string[];
-  setDefaultCACertificates?: (certificates: string[]) => void;
-};
+import { type Connection, readText, reloading, type Source } from "./connection.js";
 
 const checkIntervalMs = 1000;
 
@@ -18,10 +11,9 @@ const checkIntervalMs = 1000;
 export function tlsSource(connection: Connection, logger: Logger): Source<SecureContext> | undefined {
   const paths = connection.tls;
   if (!paths) return undefined;
-  const read = (path?: string) => (path === undefined ? undefined : readFileSync(path));
   let loaded: { inputs: unknown; context: SecureContext } | undefined;
   const load = () => {
-    const files = { ca: read(paths.ca), cert: read(paths.cert), key: read(paths.key) };
+    const files = { ca: readPem(paths.ca), cert: readPem(paths.cert), key: readPem(paths.key) };
     const inputs = [files, defaultCertificates(connection)];
     if (!loaded || !isDeepStrictEqual(inputs, loaded.inputs)) {
       loaded = { inputs, context: tls.createSecureContext(files) };
@@ -31,10 +23,18 @@ export function tlsSource(connection: Connection, logger: Logger): Source<Secure
   return reloading("TLS files", load, logger);
 }
 
-/** Returns the CA certificates that this thread trusts by default, if they matter and can have been changed. */
+/** Node would accept any text as a CA, and take an empty one for the default certificates. */
+function readPem(path: string | undefined): string | undefined {
+  if (path === undefined) return undefined;
+  const text = readText(path);
+  if (text.includes("-----BEGIN ")) return text;
+  throw new TypeError(`${path} has no PEM block: save the certificate or key as PEM, in UTF-8`);
+}
+
+/** Returns the CA certificates that this thread trusts by default, if they matter. */
 export function defaultCertificates(connection: Connection): string[] | undefined {
   const used = connection.tls?.ca === undefined && connection.nodes.some((node) => node.startsWith("https:"));
-  return used && defaults.setDefaultCACertificates ? defaults.getCACertificates?.() : undefined;
+  return used ? tls.getCACertificates() : undefined;
 }
 
 /** Reports each change of the list, until the returned function is called. Node has no event for that. */
@@ -52,7 +52,7 @@ export function watchCertificates(connection: Connection, changed: (certificates
 
 export function trustCertificates(certificates: string[] | undefined): void {
   // The initial list omits what OpenSSL's own store has, so to set it again would trust less.
-  if (certificates && certificates.join() !== defaults.getCACertificates?.().join()) {
-    defaults.setDefaultCACertificates?.(certificates);
+  if (certificates && certificates.join() !== tls.getCACertificates().join()) {
+    tls.setDefaultCACertificates(certificates);
   }
 }

@@ -14,8 +14,8 @@ export interface ThreadConfig {
     host: string;
     version: string | undefined;
     slots: number;
-    handler_versions: { kind: string; version: number }[] | undefined;
-    workflows?: { kind: string; language: string; version?: number }[];
+    handler_versions: { kind: string; version: number }[];
+    workflows: { kind: string; language: string; version?: number }[];
   };
   leaseMs: number;
   maxHung: number;

@@ -1,6 +1,9 @@
 // Where the nodes are, and how to authenticate to them.
 import { readFileSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
 import type { Logger } from "../runtime/logger.js";
+import { runtime } from "../runtime/runtime.js";
 import { duration } from "../runtime/time.js";
 import { describe } from "../values/failure.js";
 
@@ -17,11 +20,6 @@ export interface ConnectionOptions {
   cluster?: string;
   /** How long a call keeps trying while the cluster is unavailable. The default is 30 seconds. */
   retryForMs?: number;
-  /**
-   * What sends the requests. On Node.js, the default is the faster `node:http`, unless either client is patched or
-   * traced, or a proxy is set. `fetch` excludes `tls`.
-   */
-  httpClient?: "fetch" | "node:http";
   /** Where the defaults come from, instead of `process.env`. */
   env?: Record<string, string | undefined>;
 }
@@ -30,6 +28,7 @@ export interface ConnectionOptions {
 export type Connection = Omit<ConnectionOptions, "env"> & {
   nodes: string[];
   retryForMs: number;
+  proxyEnv?: http.ProxyEnv;
   /** It leads to `holdfast job check` instead of a cluster. */
   checking?: boolean;
 };
@@ -53,11 +52,6 @@ export function resolveConnection(options: ConnectionOptions, logger: Logger): C
   const tls = (files.ca ?? files.cert ?? files.key) === undefined ? options.tls : files;
   if (!tls?.cert !== !tls?.key) throw new TypeError("a client certificate needs both its cert and its key file");
 
-  const { httpClient } = options;
-  if (![undefined, "fetch", "node:http"].includes(httpClient))
-    throw new TypeError('httpClient must be "fetch" or "node:http"');
-  if (httpClient === "fetch" && tls) throw new TypeError("fetch cannot use TLS files: remove the option httpClient");
-
   const explicit = (options.token ?? options.tokenFile) !== undefined;
   const { token, tokenFile } = explicit ? options : { token: env("TOKEN"), tokenFile: env("TOKEN_FILE") };
 
@@ -76,15 +70,38 @@ export function resolveConnection(options: ConnectionOptions, logger: Logger): C
     }
   }
   const retryForMs = duration("retryForMs", options.retryForMs ?? 30_000);
-  return { nodes, tls, token, tokenFile, cluster: options.cluster ?? env("CLUSTER"), retryForMs, httpClient };
+  const cluster = options.cluster ?? env("CLUSTER");
+  return { nodes, tls, token, tokenFile, cluster, retryForMs, proxyEnv: applicationProxy() };
+}
+
+/**
+ * Returns the proxy settings of the application's own requests, which a thread does not inherit. Node.js has them
+ * after `--use-env-proxy` or `http.setGlobalProxyFromEnv`, whereas Bun and Deno always follow the environment.
+ */
+function applicationProxy(): http.ProxyEnv {
+  const settingsOf = (agent: http.Agent) =>
+    (agent as Partial<https.Agent>).options?.proxyEnv ?? (runtime === "Node.js" ? {} : process.env);
+  const plain = settingsOf(http.globalAgent);
+  const secure = settingsOf(https.globalAgent);
+  return {
+    http_proxy: plain.http_proxy || plain.HTTP_PROXY,
+    https_proxy: secure.https_proxy || secure.HTTPS_PROXY,
+    no_proxy: plain.no_proxy || plain.NO_PROXY || secure.no_proxy || secure.NO_PROXY,
+  };
+}
+
+/** Honors a byte order mark. Redirection in Windows PowerShell writes UTF-16 with one. */
+export function readText(path: string): string {
+  const bytes = readFileSync(path);
+  const encoding = { fffe: "utf-16le", feff: "utf-16be" }[bytes.toString("hex", 0, 2)];
+  return new TextDecoder(encoding).decode(bytes);
 }
 
 /** Returns a credential, which it first reloads if it is `maxAgeMs` old. */
 export type Source<T> = (maxAgeMs?: number) => T;
 
 export function tokenSource({ token, tokenFile }: Connection, logger: Logger): Source<string> | undefined {
-  if (tokenFile !== undefined)
-    return reloading("token file", () => checkToken(readFileSync(tokenFile, "utf8")), logger);
+  if (tokenFile !== undefined) return reloading("token file", () => checkToken(readText(tokenFile)), logger);
   if (token === undefined) return undefined;
   const checked = checkToken(token);
   return () => checked;

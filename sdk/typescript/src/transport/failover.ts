@@ -124,7 +124,7 @@ export class Failover {
 
   #noteLeader(answer: AnswerInfo): void {
     const known = this.#leader?.cluster_id === answer.cluster_id ? this.#leader : undefined;
-    // Nodes up to 0.6.0 report no term to a probe.
+    // Some responses name the leader without a term.
     const elected = known?.term && answer.term ? answer.term > known.term : answer.leader_id !== known?.leader_id;
     if (elected && known) this.#elections++;
     if (elected || !known?.term) this.#leader = answer;
@@ -190,7 +190,7 @@ export class Failover {
   }
 
   async #askWhoLeads(check: Check, other: number): Promise<void> {
-    // Each probe may look a name up, and fetch cannot share that.
+    // Probes would otherwise pile up at a second silent node.
     if (other !== check.node && check.asking.filter((node) => node === other).length >= maxAsking) return;
     const route = this.#takeRoute(other, other !== check.node, ++this.#rotation);
     check.asking.push(other);

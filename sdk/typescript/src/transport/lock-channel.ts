@@ -1,6 +1,5 @@
 // The messages between the callers of `withLock` and the thread that makes the calls of all their locks.
 import type { Cell } from "../runtime/time.js";
-import { HoldfastError } from "../values/errors.js";
 import type { Connection } from "./connection.js";
 
 /** A wait for a lock, with the defaults applied. */
@@ -31,11 +30,3 @@ export type LockEvent =
   | { type: "ended" };
 
 export type FromLockThread = LockEvent & { key: number };
-
-/** An older node reports only an unknown method. */
-export function explainOldCluster(cause: unknown, temporary = false): unknown {
-  if (!(cause instanceof HoldfastError) || cause.code !== "Unsupported") return cause;
-  const format = temporary ? ", and a temporary lock needs storage format 7, which --hold-format prevents" : "";
-  const message = `locks need Holdfast 0.7 on every node${format}: ${cause.message}`;
-  return new HoldfastError(cause.code, message, { definite: true });
-}

@@ -3,18 +3,17 @@ import dns from "node:dns";
 import http from "node:http";
 import https from "node:https";
 import { isIP, type LookupFunction, type Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import type { SecureContext } from "node:tls";
 import { handled } from "../runtime/aborts.js";
-import { runtime } from "../runtime/runtime.js";
 import { neutralContext } from "../runtime/timers.js";
 import { parse } from "../values/json.js";
 import type { AnswerInfo } from "../values/wire.js";
 import type { Connection } from "./connection.js";
-import { hasProxy, isNativeFetch, isNativeHttp } from "./native-fetch.js";
 
 /** Limits the handshakes that a cluster without a leader has to serve. */
 const reconnectIntervalMs = 1000;
-/** As in fetch: an idle connection is closed before a server or proxy would close it under a new request. */
+/** An idle connection is closed before a server or proxy would close it under a new request. */
 const idleTimeoutMs = 4000;
 /** Without resumption, a handshake is too expensive to repeat after a short pause. A node waits for a minute. */
 const tlsIdleTimeoutMs = 30_000;
@@ -28,7 +27,7 @@ export interface Request {
   signal: AbortSignal;
 }
 
-/** The connection of a request. fetch neither uses nor reveals it. */
+/** The connection of a request. */
 export interface Dial {
   /** The IP address for a new connection, instead of those of the name. */
   address?: string;
@@ -44,36 +43,24 @@ export interface Reply {
 export class Pool {
   /** Selects which of a name's IP addresses is dialed first. With 0, the resolver's order applies. */
   rotation: number;
-  readonly #httpClient: Connection["httpClient"];
+  readonly #proxyEnv: Connection["proxyEnv"];
   readonly #agents = new Map<typeof http | typeof https, http.Agent>();
   #reconnectedAt = -Infinity;
-  /** The pool of fetch cannot be emptied, so for each failure, one request closes its connection. */
-  #toClose = 0;
 
-  constructor({ httpClient }: Connection, rotation = 0) {
+  constructor({ proxyEnv }: Pick<Connection, "proxyEnv">, rotation = 0) {
     this.rotation = rotation;
-    this.#httpClient = httpClient ?? (runtime !== "Node.js" || hasProxy() ? "fetch" : undefined);
-  }
-
-  send(url: string, sent: Request, secureContext: SecureContext | undefined, dial: Dial = {}): Promise<Reply> {
-    // fetch takes several times the CPU time, and accepts neither a CA nor a client certificate.
-    if (secureContext || (this.#httpClient ? this.#httpClient === "node:http" : isNativeFetch() && isNativeHttp()))
-      return this.#sendWithAgent(url, sent, secureContext, dial);
-    if (this.#toClose === 0) return sendWithFetch(url, sent);
-    this.#toClose--;
-    return sendWithFetch(url, { ...sent, headers: { ...sent.headers, connection: "close" } });
+    this.#proxyEnv = proxyEnv;
   }
 
   /** Stops reusing connections, so that a load balancer can pick another node. Requests in flight continue. */
   reconnect(): void {
-    this.#toClose++;
     if (performance.now() < this.#reconnectedAt + reconnectIntervalMs) return;
     this.#reconnectedAt = performance.now();
     this.rotation++;
     this.close();
   }
 
-  /** Closes each connection of node:http as soon as it is idle. */
+  /** Closes each connection as soon as it is idle. */
   close(): void {
     for (const agent of this.#agents.values()) {
       agent.maxFreeSockets = 0;
@@ -82,17 +69,17 @@ export class Pool {
     this.#agents.clear();
   }
 
-  #sendWithAgent(
-    url: string,
-    { body, ...sent }: Request,
-    secureContext: SecureContext | undefined,
-    dial: Dial,
-  ): Promise<Reply> {
+  send(url: string, { body, ...sent }: Request, secureContext?: SecureContext, dial: Dial = {}): Promise<Reply> {
     const scheme = url.startsWith("https:") ? https : http;
     let agent = this.#agents.get(scheme);
     if (!agent) {
       // A resumed TLS session would keep the identity of a certificate that has been replaced.
-      agent = new scheme.Agent({ keepAlive: true, ...(secureContext && { maxCachedSessions: 0 }) });
+      agent = new scheme.Agent({
+        keepAlive: true,
+        proxyEnv: this.#proxyEnv,
+        ...(secureContext && { maxCachedSessions: 0 }),
+      });
+      reportDials(agent);
       const timeoutMs = secureContext ? tlsIdleTimeoutMs : idleTimeoutMs;
       agent.on("free", (socket: Socket) => closeWhenIdle(socket, timeoutMs));
       this.#agents.set(scheme, agent);
@@ -100,15 +87,43 @@ export class Pool {
     const lookup = lookupFor(dial.address, this.rotation);
     const options = { ...sent, headers: { ...sent.headers, ...agentHeaders }, agent, secureContext, lookup };
     return new Promise((resolve, reject) => {
-      const request = scheme.request(url, options, (response) => {
+      let dialing: Duplex | null | undefined;
+      // A request gets its socket only once a proxy's tunnel is complete, and until then Node ignores its signal.
+      const abandonDial = () => {
+        dialing?.destroy();
+        if (dialing) reject(sent.signal.reason as Error);
+      };
+      const onDial: OnDial = (socket) => {
+        dialing = socket;
+        sent.signal.addEventListener("abort", abandonDial);
+      };
+      const request = scheme.request(url, Object.assign(options, { onDial }), (response) => {
         const { statusCode: status, headers } = response;
         const bytes = handled(readBytes(response));
         resolve({ status, answer: answerOf(headers["holdfast-answer"]), body: () => bytes });
       });
-      request.on("socket", (socket) => (dial.socket = socket));
+      request.on("socket", (socket) => {
+        dialing = undefined;
+        dial.socket = socket;
+      });
       request.on("error", reject).end(body);
     });
   }
+}
+
+type OnDial = (socket: Duplex | null | undefined) => void;
+
+/** Passes each new connection to the option `onDial` of the request that opens it. */
+function reportDials(agent: http.Agent): void {
+  const createConnection = agent.createConnection.bind(agent);
+  agent.createConnection = (options: http.ClientRequestArgs & { onDial?: OnDial }, callback) => {
+    const { onDial } = options;
+    // The connection retains its options, which must not keep its first request in memory.
+    options.onDial = undefined;
+    const socket = createConnection(options, callback);
+    onDial?.(socket);
+    return socket;
+  };
 }
 
 /** Node tries the next IP address if one does not accept the connection, but the kernel of a frozen node does. */
@@ -172,12 +187,4 @@ function readBytes(response: http.IncomingMessage): Promise<Buffer> {
     response.on("end", () => resolve(Buffer.concat(chunks)));
     response.on("error", reject);
   });
-}
-
-async function sendWithFetch(url: string, sent: Request): Promise<Reply> {
-  // By default, Next.js 14 caches even the responses to POST requests.
-  const options = { ...sent, redirect: "manual", cache: "no-store" } as const;
-  const response = await fetch(url, options);
-  const body = async () => Buffer.from(await response.arrayBuffer());
-  return { status: response.status, answer: answerOf(response.headers.get("holdfast-answer")), body };
 }

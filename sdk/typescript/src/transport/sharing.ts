@@ -6,8 +6,6 @@ import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 import { Encoded, maxInlineBytes, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
-import type { Connection } from "./connection.js";
-import { isFetchTraced, isNativeFetch, isNativeHttp } from "./native-fetch.js";
 import { copyError, errorOf, isTransient, requestGuard, requestTimeoutMs, type Transport } from "./transport.js";
 
 /** Short enough for the idle timeouts of common proxies. */
@@ -17,7 +15,7 @@ const stalledMs = 100;
 /** While all requests are older than this, as with a distant quorum, a call needs no free slot. */
 const slowMs = 10;
 const maxSlowRequests = 16;
-/** How long calls go alone after an older node or a proxy has rejected a shared request. */
+/** How long calls go alone after a proxy, or a cluster that skips time, has rejected a shared request. */
 const pauseMs = 60_000;
 /** Later tries go alone, in case the shared request itself causes the failure. */
 const maxSharedTries = 3;
@@ -67,13 +65,6 @@ interface Caller {
 
 type SendAlone = (tries: number, freeSlot?: () => void) => Promise<wire.JobOutcome>;
 
-/** A mock or tracer may expect a request for each call, in the async context of its caller. */
-function mayShare({ checking, httpClient, tls }: Connection): boolean {
-  if (checking || !hasRealTimers) return false;
-  if (tls || httpClient === "node:http") return isNativeHttp();
-  return httpClient === "fetch" ? !isFetchTraced() : isNativeFetch();
-}
-
 class Batcher {
   readonly #transport: Transport;
   readonly #method: Method;
@@ -91,7 +82,7 @@ class Batcher {
   }
 
   call(item: Encoded, signal: AbortSignal | undefined, sendAlone: SendAlone): Promise<wire.JobOutcome> {
-    let shares = mayShare(this.#transport.connection);
+    let shares = hasRealTimers && !this.#transport.connection.checking;
     return this.#transport.retry({ signal }, async (tries) => {
       if (!shares || tries >= maxSharedTries || performance.now() < this.#pausedUntil) return sendAlone(tries);
       const { outcome, failure, freeSlot } = await this.#join(item, signal);
@@ -202,8 +193,8 @@ class Batcher {
       callers.forEach((caller, i) => caller.resolve({ outcome: byIndex.get(i) ?? {} }));
     } catch (error) {
       const failure = error instanceof HoldfastError ? error : missingOutcome();
-      const tooOld = failure.code === "Unsupported" || failure.message.includes("independent: unknown field");
-      if (tooOld || failure.proxyFault === codes.requestRefused) this.#pausedUntil = performance.now() + pauseMs;
+      const rejected = failure.code === "Unsupported" || failure.proxyFault === codes.requestRefused;
+      if (rejected) this.#pausedUntil = performance.now() + pauseMs;
       for (const caller of callers) caller.resolve({ failure });
     }
   }
@@ -239,9 +230,7 @@ export class Sharing {
   /** Makes one long poll, and returns the job if it has finished. */
   async poll(id: string, signal: AbortSignal | undefined): Promise<wire.Job | undefined> {
     const { job } = await this.#awaits.call(new Encoded(stringify(id)), signal, async () => {
-      // A mock may compare the request with a recorded one.
-      const waitMs = mayShare(this.transport.connection) ? alignedPollMs() : longPollMs;
-      const request = { job_id: id, wait_ms: waitMs };
+      const request = { job_id: id, wait_ms: alignedPollMs() };
       return { job: await this.transport.send<wire.Job>("AwaitJob", request, requestTimeoutMs + longPollMs, signal) };
     });
     return job?.state === "running" ? undefined : job;

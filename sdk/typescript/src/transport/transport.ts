@@ -19,7 +19,7 @@ export const requestTimeoutMs = 5000;
 
 const transientCodes = new Set(["NotLeader", "NoLeader", "Overloaded", "OutcomeUnknown", "HistoryLost"]);
 
-/** What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0. */
+/** What a call can handle in its response. */
 const accepted: Partial<Record<string, string>> = {
   PollJobs: "derived-keys, cached-journals",
   ListProcesses: "view, large-values",
@@ -112,7 +112,7 @@ export class Transport {
     const sent: Request = { method: body ? "POST" : "GET", headers, body, signal: controller.signal };
     const abort = () => controller.abort();
     const cancelTimeout = patientTimeout(timeoutMs, abort);
-    // An upload may be making progress, which fetch does not reveal.
+    // An upload may be making progress, although the node is silent.
     const pending = Buffer.isBuffer(body) ? undefined : failover.watch(waitMs, abort);
     const giveUp = () => {
       if (pending) failover.giveUp(pending);
@@ -137,7 +137,6 @@ export class Transport {
       return read(bytes);
     } catch (cause) {
       signal?.throwIfAborted();
-      if (endsPrerendering(cause)) throw cause;
       // A probe has found a route that works, whereas the next address may be the silent leader's.
       const rerouted = pending !== undefined && pending.abandonAt < Infinity;
       if (rerouted && controller.signal.aborted) {
@@ -171,7 +170,7 @@ export class Transport {
     this.#failover.route.pool.close();
   }
 
-  /** Every release serves this call locally, and to every role. */
+  /** A node serves this call locally, and to every role. */
   #probe({ node, pool }: Route, dial: Dial, signal: AbortSignal): Promise<Reply> {
     const headers = this.#headers("DurabilityTier", "{}", this.#token?.());
     const sent: Request = { method: "POST", headers, body: "{}", signal };
@@ -193,13 +192,6 @@ export class Transport {
   }
 }
 
-/** Next.js throws these from an uncached fetch, and must get them back to render the route on demand instead. */
-function endsPrerendering(error: unknown): boolean {
-  const { digest, $$typeof } = Object(error) as Record<string, unknown>;
-  if ($$typeof === Symbol.for("react.postpone")) return true;
-  return digest === "DYNAMIC_SERVER_USAGE" || digest === "HANGING_PROMISE_REJECTION";
-}
-
 export function copyError(error: HoldfastError, definite = error.definite): HoldfastError {
   const { code, message, cause, field, mergedInto, proxyFault, retryAfterMs } = error;
   const copy = new HoldfastError(code, message, cause === undefined ? { definite } : { definite, cause });
@@ -214,20 +206,6 @@ function nodeError(text: string): HoldfastError | undefined {
     return undefined;
   }
   if (typeof detail?.code !== "string" || detail.definite === undefined) return undefined;
-  // That is how a node of 0.3.0 rejects a budget.
-  if (/\.budget: unknown field$/.test(detail.message ?? "")) {
-    return new HoldfastError("Unsupported", "a budget needs storage format 4: upgrade the cluster", { definite: true });
-  }
-  const newerOption = /\.(approvers|cancel_over_budget|lock_budget|on_failure|rerun): unknown field$/;
-  const option = newerOption.exec(detail.message ?? "");
-  if (option) {
-    // A worker splits only an invalid batch of attempts, and would resend any other for ever.
-    const code = option.input.startsWith("attempts") ? detail.code : "Unsupported";
-    return new HoldfastError(code, `the node is too old for ${option[1]}: upgrade it`, { definite: true });
-  }
-  if (/^limit\.\w+: unknown field$/.test(detail.message ?? "")) {
-    return new HoldfastError("Unsupported", "the node is too old for this limit: upgrade it", { definite: true });
-  }
   return errorOf(detail as wire.ErrorDetail);
 }
 

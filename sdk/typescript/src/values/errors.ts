@@ -152,14 +152,12 @@ export class LockLostError extends Error {
   }
 }
 
-// The patterns also match minified code.
-const messageDefaultsToCode = /constructor\(([\w$]+), ?[\w$]+ ?= ?\1, ?[\w$]+\)/;
-brandErrors(HoldfastError, "HoldfastError", /\.definite\b/);
-brandErrors(JobFailedError, "JobFailedError", /\} finished as \$/);
-brandErrors(StepError, "StepError", /step "\$\{[\w$]+\}" failed/);
-brandErrors(PermanentError, "PermanentError", messageDefaultsToCode);
-brandErrors(RetryableError, "RetryableError", messageDefaultsToCode);
+brandErrors(HoldfastError, "HoldfastError");
+brandErrors(JobFailedError, "JobFailedError");
+brandErrors(StepError, "StepError");
+brandErrors(PermanentError, "PermanentError");
+brandErrors(RetryableError, "RetryableError");
 brandErrors(PauseKey, "PauseKey");
 brandErrors(LockBusyError, "LockBusyError");
 brandErrors(LockLostError, "LockLostError");
-brandErrors(Snooze, "Snooze", /snoozed for \$/);
+brandErrors(Snooze, "Snooze");

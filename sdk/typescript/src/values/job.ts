@@ -25,7 +25,7 @@ export interface Job {
   input?: unknown;
   progress?: unknown;
   questions: { name: string; number: number; deadline?: Date }[];
-  /** What the job is doing. Only `get` and `jobs` return it, and not from a node of 0.3.0. */
+  /** What the job is doing. Only `get` and `jobs` return it. */
   view?: {
     phase: "queued" | "running" | "waiting" | "backing_off" | "finished";
     /** The worker that holds the job's lease. */

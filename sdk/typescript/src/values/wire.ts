@@ -176,11 +176,6 @@ export interface OpenQuestion {
   approvers?: string[];
 }
 
-export interface QuestionPage {
-  questions: OpenQuestion[];
-  next_page_token: string;
-}
-
 export interface TraceFlags {
   overlapped?: boolean;
   foreign?: boolean;
@@ -217,8 +212,6 @@ export interface Attempt extends JournalPage {
   epoch: number;
   confirm_start: boolean;
   cancel_reason?: string;
-  /** A node of 0.3.0 sends none of the following. */
-  traced?: boolean;
   time_skipping?: boolean;
   handler_version?: number;
   strict?: boolean;
@@ -232,7 +225,6 @@ export interface Attempt extends JournalPage {
   /** Only `holdfast job check` sends it. */
   stop_at_last_call?: boolean;
   budgeted?: boolean;
-  traceback_hint?: boolean;
   time_left_ms?: number;
   failure_of?: Job["failure_of"];
   workflow?: { now_ms: number; started_ms: number; continued: boolean };

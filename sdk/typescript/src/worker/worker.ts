@@ -170,9 +170,6 @@ export class Worker {
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size + workflows.size === 0)
       throw new TypeError("a worker needs at least one job kind with a handler");
-    // Deno 2.5 runs ticks only after all immediates, and so after the turn to which they belong.
-    if (workflows.size > 0 && /^2\.[0-8]\./.test(process.versions.deno ?? ""))
-      throw new TypeError("workflows need Deno 2.9 or later: upgrade, or use app.job");
     if (!Number.isInteger(slots) || slots < 1)
       throw new RangeError(`concurrency must be at least 1, got ${inspect(slots)}`);
     if (leaseMs < minLeaseTtlMs)
@@ -211,11 +208,9 @@ export class Worker {
       this.#kinds.set(kind, new Kind(kind, registration.version, logger));
       if (registration.version !== undefined) declared.push({ kind, version: registration.version });
     }
-    // A node of 0.3.0 rejects the field even if it is empty.
-    const handler_versions = declared.length > 0 ? declared : undefined;
-    const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots, handler_versions };
     const listed = Array.from(workflows, ([kind, each]) => ({ kind, language: "typescript", version: each.version }));
-    if (listed.length > 0) Object.assign(worker, { workflows: listed });
+    const handled = { kinds: [...handlers.keys()], handler_versions: declared, workflows: listed };
+    const worker = { id, host: hostname(), version, slots, ...handled };
     const { connection } = transport;
     const certificates = defaultCertificates(connection);
     const keptKinds = [...workflows.keys()].filter((kind) => this.#keeps(kind));
@@ -336,9 +331,7 @@ export class Worker {
         this.#post({ type: "request", key, method, body });
         if (method === "FinishJobs") {
           noteRun();
-          // A node of 0.3.0 does not say which jobs could not run again after a crash.
-          if (this.#prefetch && job.traced && "result" in fields)
-            this.#slots.holdResult(key, job, held() + body.length);
+          if (this.#prefetch && "result" in fields) this.#slots.holdResult(key, job, held() + body.length);
         }
         return new Promise((resolve) => this.#replies.set(key, resolve));
       },
@@ -461,7 +454,7 @@ export class Worker {
   #afterSuspension(attempt: Attempt, resumed: boolean): void {
     const { job, staysSuspended, unwinding } = attempt;
     const waits = staysSuspended && !resumed && !this.#stopped;
-    if (waits && job.traced) this.#suspensions.confirmLater(job.lease);
+    if (waits) this.#suspensions.confirmLater(job.lease);
     if (waits && job.strict) this.#suspensions.unwindLater(attempt);
     else if (job.strict) unwinding.start();
     else if (waits) this.#suspensions.confirmEarly(job);

@@ -7,7 +7,6 @@ import { performance } from "node:perf_hooks";
 import { claimRejections, filterRejections } from "../jobs/rejections.js";
 import { promiseHooks, runtime } from "../runtime/runtime.js";
 import { isPending, trackTimers } from "../runtime/timers.js";
-import { guardedFetches } from "../transport/native-fetch.js";
 import { requestGuard } from "../transport/transport.js";
 import { codes } from "../values/codes.js";
 import { race } from "./groups.js";
@@ -85,12 +84,10 @@ function wrap(
 function wrapFunctions(): void {
   for (const name of ["race", "any"])
     wrap(Promise, name, (_, call, [members]) => race([...(members as unknown[])], call as never));
-  const unguarded = fetch;
   // A request that was sent would be repeated by every retry of the job.
   wrap(globalThis, "fetch", (workflow, call, args) =>
     forbid(workflow, "fetch") ? never() : outsideWorkflow(() => call(...args)),
   );
-  guardedFetches.set(fetch, unguarded);
   // Some clients end their request only after the turn. It emits no error, since they would retry that.
   wrap(ClientRequest.prototype, "onSocket", (workflow, call, args, request) => {
     if (forbid(workflow, "an HTTP request")) Object.assign(request as ClientRequest, { emit: () => true }).destroy();
