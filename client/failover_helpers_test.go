@@ -23,8 +23,9 @@ import (
 // fakeCluster is a set of fake nodes that agree on a leader, and that a test can freeze.
 type fakeCluster struct {
 	t *testing.T
-	// released nodes report neither their ID, the members nor a term to a probe.
-	released bool
+	// unidentified makes probes tell no ID, members or term, so that every node stays as unknown to the
+	// client as one that went silent before its first probe.
+	unidentified bool
 	// busy makes every message of a watch a change, so that no silence causes a probe.
 	busy bool
 
@@ -123,7 +124,7 @@ func (c *fakeCluster) addrs() (addrs []string) {
 }
 
 func (c *fakeCluster) hash() uint32 {
-	if c.released {
+	if c.unidentified {
 		return 0
 	}
 	return crc32.ChecksumIEEE([]byte(strings.Join(c.addrs(), ",")))
@@ -143,7 +144,7 @@ func (c *fakeCluster) respond(ctx context.Context, n *clusterNode, request proto
 		if n.ignoresProbes {
 			delay = time.Hour
 		}
-		if c.released {
+		if c.unidentified {
 			response, info.Term = &pb.DurabilityTierResponse{}, 0
 		}
 	case *pb.OpenSessionRequest:
@@ -226,7 +227,7 @@ func awaitTerm(t *testing.T, watch *ChangeWatch, term uint64) error {
 func (c *fakeCluster) dial(addrs []string, opts ...Option) *Client {
 	client := mustDialSessions(c.t, addrs, opts...)
 	mustCall(c.t, client, writeCall)
-	if !c.released {
+	if !c.unidentified {
 		awaitMembers(c.t, c, client)
 	}
 	return client

@@ -30,9 +30,9 @@ type unsentDeadline struct{ context.Context }
 func (unsentDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 func TestSilentNode_IsLeft(t *testing.T) {
-	for name, released := range map[string]bool{"Write": false, "WriteToReleasedNodes": true} {
+	for name, unidentified := range map[string]bool{"Write": false, "WriteToUnidentifiedNodes": true} {
 		inSimulatedTime(t, name, func(t *testing.T, cluster *fakeCluster) {
-			cluster.released = released
+			cluster.unidentified = unidentified
 			nodes := cluster.members
 			c := cluster.dial(cluster.addrs())
 			cluster.depose(nodes[2])
@@ -173,9 +173,9 @@ func TestSilentNode_IsWaitedFor(t *testing.T) {
 	ignoreProbes := func(cluster *fakeCluster) {
 		cluster.with(func() { cluster.leader.delay, cluster.leader.ignoresProbes = slow, true })
 	}
-	for name, released := range map[string]bool{"WhileItLeads": false, "WhileAReleasedNodeLeads": true} {
+	for name, unidentified := range map[string]bool{"WhileItLeads": false, "WhileAnUnidentifiedNodeLeads": true} {
 		inSimulatedTime(t, name, func(t *testing.T, cluster *fakeCluster) {
-			cluster.released = released
+			cluster.unidentified = unidentified
 			c := cluster.dial(cluster.addrs())
 			ignoreProbes(cluster)
 			mustWait(t, cluster, c)

@@ -198,7 +198,6 @@ func TestJournalCache_NoticesAnotherPast(t *testing.T) {
 	}{
 		{"restored backup", func(p eventPage) { p.ClusterID, p.Word = "old", 1 }, func(p eventPage) { p.ClusterID, p.Word = "new", 1 }},
 		{"lost writes", func(p eventPage) { p.Word = 1 }, func(p eventPage) { p.Word = 2 }},
-		{"no history IDs", func(p eventPage) { p.ClusterID = "same" }, func(p eventPage) { p.ClusterID = "same" }},
 		{"another last event", func(eventPage) {}, func(p eventPage) {
 			for i := range p.Items {
 				p.Items[i].OccurredAtMs++

@@ -218,7 +218,7 @@ func TestSchedule_RejectsInvalidTimes(t *testing.T) {
 	}
 }
 
-// A job of an older version runs on, and gets what this version appends.
+// A job that an older release stored keeps running, and gets the event types that it lacks.
 func TestSubmit_RepeatAddsEventTypes(t *testing.T) {
 	r := memory.New()
 	older := registry.ProcessRegistration{

@@ -202,7 +202,7 @@ func TestSubmit_WritesNewerOptionsOnlyIfTheyAreSet(t *testing.T) {
 	s := sqliteShop(t)
 	budget := work.Budget(work.Units{"tokens": 5})
 	s.submit("echo", "", budget)
-	// This is what 0.4.0 writes. Its relay rejects a row with any other option.
+	// A relay rejects a row with an option that it does not know, even if that is false.
 	s.awaitCount(`holdfast_outbox WHERE options = '{"budget":{"tokens":5},"wait_for_budget":false}'`, 1)
 	id := s.submit("echo", "", budget, work.CancelOverBudget(), work.LockBudget(), work.OnFailure("mark"))
 	s.startRelay()
