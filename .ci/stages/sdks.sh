@@ -35,11 +35,15 @@ enter_copy() {
 	cd "$copy"
 }
 
-# use_sdk_workers lets Go programs in the checkout run the SDKs of the copy.
-use_sdk_workers() {
+# use_sdks lets Go programs in the checkout run the SDKs of the copy.
+use_sdks() {
 	set_sdk_environment
-	without_certificates
 	export SCENARIO_PYTHON=$scratch/venv/bin/python SCENARIO_TYPESCRIPT=$copy/sdk/typescript
+}
+
+use_sdk_workers() {
+	use_sdks
+	without_certificates
 }
 
 # Compares the SDKs' exported names and signatures with the lists in api/.
@@ -61,15 +65,22 @@ stage-guides() {
 }
 
 long_scenarios='^(TestAgents|TestBreak|TestDeployCheck|TestLockedCounter|TestReplay)'
-released_programs=ReleasedProgram
 
-stage-scenarios() { scenario_tests -skip "$long_scenarios|$released_programs"; }
+stage-scenarios() { scenario_tests -skip "$long_scenarios|^TestPreviousRelease"; }
 
-stage-scenarios-long() { scenario_tests -run "$long_scenarios" -skip "$released_programs" -replay.handlers 60; }
+stage-scenarios-long() { scenario_tests -run "$long_scenarios" -replay.handlers 60; }
 
-stage-scenarios-released() { scenario_tests -run "$released_programs"; }
+# These two install packages, so they keep the certificates.
+stage-previous-guides() { scenario_tests_with_certificates -run '^TestPreviousRelease_Guides'; }
 
-scenario_tests() (
-	use_sdk_workers
+stage-rolling-upgrade() { scenario_tests_with_certificates -run '^TestPreviousRelease_Roll'; }
+
+scenario_tests() {
+	without_certificates
+	scenario_tests_with_certificates "$@"
+}
+
+scenario_tests_with_certificates() {
+	use_sdks
 	TMPDIR=$scratch/tmp go test -count=1 -timeout=50m -tags slow ./sdk/scenarios "$@"
-)
+}
