@@ -289,6 +289,7 @@ func checkArchivedLoad(t *testing.T, db *sql.DB, total int) {
 
 // TestTheArchiveFollowsARestoredCluster replaces a cluster under a running archiver.
 func TestTheArchiveFollowsARestoredCluster(t *testing.T) {
+	t.Parallel()
 	paralleltest.Await(t)
 	ctx, dir := t.Context(), t.TempDir()
 	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: dir, Nodes: 1, Args: nodetest.FastFlags})

@@ -75,6 +75,7 @@ func (c commandLine) start(args ...string) (stop func()) {
 // TestOutboxRun_AsTheManualSays sets up a relay with TLS, a token and the fewest privileges, in a
 // schema of its own, and then one through PgBouncer. Its SQL is that of docs/operations/outbox.md.
 func TestOutboxRun_AsTheManualSays(t *testing.T) {
+	t.Parallel()
 	paralleltest.Await(t)
 	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, TLS: true})
 	noError(t, err)
