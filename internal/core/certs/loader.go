@@ -6,7 +6,6 @@ package certs
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -49,8 +48,6 @@ type Source struct {
 	// slow disk blocks only one caller.
 	reading sync.Mutex
 	looked  time.Time
-	// checked is the last generation whose skipped PEM blocks were logged.
-	checked uint64
 }
 
 // content is one loaded version of the files.
@@ -157,12 +154,6 @@ func (s *Source) now() *content {
 	}
 	defer s.reading.Unlock()
 	now := s.current.Load()
-	if s.checked != now.generation && s.Logger != nil {
-		s.checked = now.generation
-		if err := cmp.Or(checkBlocks(s.files.CA, now.ca), checkBlocks(s.files.Cert, now.cert)); err != nil {
-			s.Logger.Warn("ignoring part of a TLS certificate file", "error", err)
-		}
-	}
 	if time.Since(s.looked) < lookInterval {
 		return now
 	}

@@ -29,6 +29,10 @@ func ReadCertificates(path string) ([]*x509.Certificate, error) {
 }
 
 func parseCertificates(path string, raw []byte) ([]*x509.Certificate, error) {
+	// A bundle that silently lost a CA would fail only once the certificates of that CA are in use.
+	if err := checkBlocks(path, raw); err != nil {
+		return nil, err
+	}
 	var found []*x509.Certificate
 	for block, rest := pem.Decode(raw); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
@@ -42,9 +46,6 @@ func parseCertificates(path string, raw []byte) ([]*x509.Certificate, error) {
 	}
 	if len(found) > 0 {
 		return found, nil
-	}
-	if err := checkBlocks(path, raw); err != nil {
-		return nil, err
 	}
 	if keyBlock(raw) != nil {
 		return nil, fmt.Errorf("%s: %w", path, ErrOnlyKey)
@@ -87,7 +88,7 @@ func checkBlocks(path string, raw []byte) error {
 		indent := before[bytes.LastIndexByte(before, '\n')+1:]
 		block, _ := pem.Decode(append([]byte(begin), part...))
 		if (block == nil || len(indent) > 0) && !bytes.HasPrefix(indent, []byte("#")) {
-			return fmt.Errorf("%s: line %d: the PEM block is indented, incomplete or damaged: copy it again, with its line breaks", path, line)
+			return fmt.Errorf("%s: line %d: the PEM block is incomplete or damaged, or follows other text such as an indent or a byte order mark: copy it again, with its line breaks", path, line)
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,10 +10,11 @@ func TestBundlesKeepEveryCertificate(t *testing.T) {
 	a, b := string(newAuthority(t).Pair().Cert), string(newAuthority(t).Pair().Cert)
 	wide := "\xff\xfe" + strings.Join(strings.Split(a+b, ""), "\x00") + "\x00"
 	for name, content := range map[string]string{
-		"byte order mark":  "\ufeff" + a + b,
-		"CRLF":             strings.ReplaceAll(a+b, "\n", "\r\n"),
-		"Latin-1 comments": "# M\xfcller\n" + a + b,
-		"UTF-16":           wide,
+		"byte order mark":   "\ufeff" + a + b,
+		"CRLF":              strings.ReplaceAll(a+b, "\n", "\r\n"),
+		"Latin-1 comments":  "# M\xfcller\n" + a + b,
+		"a commented block": "# -----BEGIN CERTIFICATE-----\n" + a + b,
+		"UTF-16":            wide,
 	} {
 		path := filepath.Join(t.TempDir(), "ca.pem")
 		write(t, path, []byte(content))
@@ -24,30 +24,17 @@ func TestBundlesKeepEveryCertificate(t *testing.T) {
 	}
 }
 
-func TestADamagedJointIsReported(t *testing.T) {
+func TestADamagedBundleIsRejected(t *testing.T) {
 	good := string(newAuthority(t).Pair().Cert)
 	for name, content := range map[string]string{
 		"a second byte order mark": good + "\ufeff" + good,
+		"an indented block":        good + " " + good,
 		"no line break":            strings.TrimSpace(good) + good,
 		"bare carriage returns":    strings.ReplaceAll(good+good, "\n", "\r"),
 	} {
-		if err := checkBlocks("ca.pem", []byte(content)); err == nil || !strings.HasPrefix(err.Error(), "ca.pem: line ") {
+		if _, err := parseCertificates("ca.pem", []byte(content)); err == nil || !strings.HasPrefix(err.Error(), "ca.pem: line ") {
 			t.Errorf("%s: %v", name, err)
 		}
-	}
-}
-
-func TestASkippedCertificateIsLoggedOnce(t *testing.T) {
-	good := string(newAuthority(t).Pair().Cert)
-	path := filepath.Join(t.TempDir(), "ca.pem")
-	write(t, path, []byte("# -----BEGIN CERTIFICATE-----\n"+good[:100]+"\n"+good))
-	source := open(t, Files{CA: path})
-	var log strings.Builder
-	source.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	source.Roots()
-	source.Roots()
-	if strings.Count(log.String(), "ca.pem: line 2:") != 1 {
-		t.Errorf("the log is %q", log.String())
 	}
 }
 
