@@ -43,11 +43,6 @@ func Newest() Release {
 	return all[len(all)-1]
 }
 
-// Before returns the releases that cannot read a format, oldest first.
-func Before(format uint32) []Release {
-	return slices.DeleteFunc(All(), func(r Release) bool { return r.Format >= format })
-}
-
 // Since returns the releases that can read a format, oldest first.
 func Since(format uint32) []Release {
 	return slices.DeleteFunc(All(), func(r Release) bool { return r.Format < format })
