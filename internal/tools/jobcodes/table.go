@@ -128,8 +128,8 @@ var groups = []group{{
 		remedy: "Move delays into steps, lengthen the timeouts, or reduce the load on the worker. The job is retried with backoff, without using attempts",
 	}, {
 		name:   "unsupported",
-		cause:  "a call or one of its options needs a feature that the cluster lacks until it is upgraded",
-		remedy: "[Upgrade](../operations/upgrades.md) the nodes and the storage format. The attempt is retried",
+		cause:  "a call needs a feature that the cluster, or a Go worker's own registry, lacks",
+		remedy: "[Upgrade](../operations/upgrades.md) the cluster, or [embed the client](../guides/jobs-and-workers.md#go-packages) in your wrapper. The attempt is retried",
 	}},
 }, {
 	title: "Children, limits and budgets",
