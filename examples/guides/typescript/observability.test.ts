@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { Holdfast, type Hooks, JobFailedError, PermanentError, quietInReplay } from "holdfast-sdk";
 import { tracing } from "holdfast-sdk/otel";
 import { work } from "./support.js";
@@ -68,7 +68,7 @@ async function runOrder(app: Holdfast): Promise<void> {
 
 test("tracing", async () => {
   const exporter = new InMemorySpanExporter();
-  const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  const tracerProvider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
   // region tracing
   const app = new Holdfast({ hooks: [tracing({ tracerProvider })] }); // from holdfast-sdk/otel
   // endregion
