@@ -176,7 +176,7 @@ func checkFaults(t *testing.T, w *world, language string) {
 			t.Errorf("got %+v and the exit code %d, want %s and 8", report, code, verdict)
 		}
 	}
-	for text, settings := range map[string][]string{"has not opted in": nil, "older than the check": {"SCENARIO_CHECKABLE=1", "SCENARIO_OLD_SDK=1"}} {
+	for text, settings := range map[string][]string{"has not opted in": nil, "as a real worker": {"SCENARIO_CHECKABLE=1", "SCENARIO_IGNORE_CHECK=1"}} {
 		report, code := w.checkDeploy(t, language, kind, settings)
 		if got := findingOf(report, ""); !strings.Contains(got.Message, text) || report.Counts[deploycheck.Unchecked] != len(want) || code != 9 {
 			t.Errorf("got %+v and the exit code %d, want %q and 9", report, code, text)
@@ -188,7 +188,7 @@ func checkFaults(t *testing.T, w *world, language string) {
 func (w *world) checkDeploy(t *testing.T, language, kind string, settings []string, flags ...string) (deploycheck.Report, int) {
 	t.Helper()
 	command := languages()[language]
-	if slices.Contains(settings, "SCENARIO_OLD_SDK=1") { // an old SDK is one that does not see the variable
+	if slices.Contains(settings, "SCENARIO_IGNORE_CHECK=1") {
 		command = slices.Concat([]string{"env", "HOLDFAST_CHECK="}, command)
 	}
 	defaults := []string{"SCENARIO_KIND=" + kind, "SCENARIO_URL=" + w.url, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=1", "SCENARIO_DEPLOYED=1", "HOLDFAST_REPLAY_TIMEOUT_MS=2000"}

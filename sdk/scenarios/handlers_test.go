@@ -26,22 +26,17 @@ func TestHandlers(t *testing.T) {
 	for _, language := range languageNames() {
 		t.Run(language, func(t *testing.T) {
 			w.start(t, language, language)
-			runHandlerScenarios(t, w, language)
+			tests := make(map[string]func(*testing.T))
+			for name, scenario := range handlerScenarios(language) {
+				tests[name] = func(t *testing.T) { scenario(t, w.submitter(t, language)) }
+			}
+			concurrently(t, 8, tests)
 		})
 	}
 }
 
 func (w *world) submitter(t *testing.T, kind string) submitter {
 	return func(p program, s scripts, options ...work.Option) *job { return w.submit(t, kind, p, s, options...) }
-}
-
-// runHandlerScenarios needs a running worker for the kind.
-func runHandlerScenarios(t *testing.T, w *world, kind string) {
-	tests := make(map[string]func(*testing.T))
-	for name, scenario := range handlerScenarios(kind) {
-		tests[name] = func(t *testing.T) { scenario(t, w.submitter(t, kind)) }
-	}
-	concurrently(t, 8, tests)
 }
 
 func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
@@ -330,8 +325,8 @@ func TestAJobChangesItsLanguage(t *testing.T) {
 	for _, from := range languageNames() {
 		for _, to := range languageNames() {
 			if from != to || len(languageNames()) == 1 {
-				tests[from+" to "+to] = func(t *testing.T) { handOver(t, w, from, to) }
-				tests[from+" to "+to+" with large values"] = func(t *testing.T) { handOverLargeValues(t, w, from, to) }
+				tests[from+" to "+to] = func(t *testing.T) { handOver(t, w, from, to, "", suspendAfterEveryCall, finishAfterEveryCall) }
+				tests[from+" to "+to+" with large values"] = func(t *testing.T) { handOver(t, w, from, to, "-large", suspendWithLargeValues, finishWithLargeValues) }
 				tests[from+" to "+to+" with text"] = func(t *testing.T) { takeOver(t, w, takeOverText, from+"-"+to+"-text", from, to) }
 			}
 		}
@@ -339,54 +334,65 @@ func TestAJobChangesItsLanguage(t *testing.T) {
 	concurrently(t, 3, tests)
 }
 
-func handOver(t *testing.T, w *world, from, to string) {
-	kind := from + "-" + to
+func handOver(t *testing.T, w *world, from, to, suffix string, suspend func(*testing.T, *world, string) *job, finish func(*job)) {
+	kind := from + "-" + to + suffix
+	first := w.start(t, from, kind)
+	j := suspend(t, w, kind)
+	first.shutDown(t)
+	w.start(t, to, kind)
+	finish(j)
+}
+
+// decades keeps the waits of a job open in a release's fixture.
+const decades = 50 * 365 * day
+
+func suspendAfterEveryCall(t *testing.T, w *world, kind string) *job {
 	children := func(name string, inputs ...program) op {
 		return op{Op: "children", Name: name, Kind: kind, Inputs: inputs}
 	}
-	first := w.start(t, from, kind)
 	j := w.submit(t, kind, ops(
 		step("a/b", step("inner")), step("flaky"), caught(step("card")), op{Op: "version", Name: "v", Latest: 2}, op{Op: "timer", Name: "pause", Ms: 1},
 		scope("é", op{Op: "signal", Name: "😀", Ms: day}, op{Op: "signal", Name: "late", Ms: 1}), op{Op: "ask", Name: "refund", Ms: day}, caught(op{Op: "ask", Name: "ignored", Ms: 1}),
 		children("part", ops(echo("9007199254740993")), ops(echo("2"))), caught(children("bad", ops(op{Op: "fail", Code: "broken", Final: new(true)}))),
-		parallel([]op{step("x"), op{Op: "ask", Name: "open", Ms: day}}, []op{step("y"), op{Op: "signal", Name: "go", Ms: day}}), step("last"),
+		parallel([]op{step("x"), op{Op: "ask", Name: "open", Ms: decades}}, []op{step("y"), op{Op: "signal", Name: "go", Ms: decades}}), step("last"),
 	), scripts{"flaky": failsFirst(1, "busy", false), "card": failsFirst(1, "declined", true)})
 	j.signal("😀", true)
 	check(t, work.Answer(t.Context(), j.client, j.id, j.awaitEffect("refund", 1).Number, false))
-	open := j.awaitEffect("open", 1).Number
+	j.awaitEffect("open", 1)
 	j.awaitEffect("y", 1)
 	j.awaitSuspension()
-	first.shutDown(t)
+	return j
+}
 
-	w.start(t, to, kind)
-	check(t, work.Answer(t.Context(), j.client, j.id, open, true))
+func finishAfterEveryCall(j *job) {
+	check(j.t, work.Answer(j.t.Context(), j.client, j.id, j.made("open")[0].Number, true))
 	j.signal("go", false)
 	record := j.completes(`[["inner"], "ok", {"caught": "declined"}, 2, null, [true, "timeout"], false, {"caught": "no_answer"},
 		[[9007199254740993], [2]], {"caught": "broken"}, [["x", true], ["y", false]], "last"]`)
 	j.had(map[string]int{"a/b": 1, "inner": 1, "flaky": 2, "card": 1, "refund": 1, "ignored": 1, "x": 1, "y": 1, "open": 1, "last": 1})
 	starts := slices.DeleteFunc(j.events(), func(e registry.ProcessEvent) bool { return !strings.HasPrefix(e.ReplayKey, "work.start:") })
 	if record.Runs.Failures > 0 || len(record.Runs.Warnings) > 0 || len(starts) != 10 {
-		t.Errorf("the languages disagree about the journal, which has %d starts: %s", len(starts), j.describe())
+		j.t.Errorf("the workers disagree about the journal, which has %d starts: %s", len(starts), j.describe())
 	}
 }
 
-// handOverLargeValues has a large input, step result, child's input and result, and final result.
-func handOverLargeValues(t *testing.T, w *world, from, to string) {
-	kind := from + "-" + to + "-large"
-	large := `"` + strings.Repeat("é", registry.MaxJSONBytes/2) + `"`
-	first := w.start(t, from, kind)
-	child := op{Op: "children", Name: "part", Kind: kind, Inputs: []program{ops(echo(large))}}
-	j := w.submit(t, kind, ops(write("before "), step("fetch"), child, step("ready"), signalWait("go"), write("after")), scripts{"fetch": returns(large)})
+var largeValue = `"` + strings.Repeat("é", registry.MaxJSONBytes/2) + `"`
+
+// suspendWithLargeValues has a large input, step result, child's input and result, and final result.
+func suspendWithLargeValues(t *testing.T, w *world, kind string) *job {
+	child := op{Op: "children", Name: "part", Kind: kind, Inputs: []program{ops(echo(largeValue))}}
+	j := w.submit(t, kind, ops(write("before "), step("fetch"), child, step("ready"), signalWait("go"), write("after")), scripts{"fetch": returns(largeValue)})
 	j.awaitEffect("ready", 1)
 	j.awaitSuspension()
-	first.shutDown(t)
+	return j
+}
 
-	w.start(t, to, kind)
+func finishWithLargeValues(j *job) {
 	j.signal("go", true)
-	got, err := work.Await[json.RawMessage](t.Context(), j.client, j.id)
-	check(t, err)
-	if !registry.EqualJSON(registry.JSON(got), registry.JSON(`[null,`+large+`,[[`+large+`]],"ready",true,null]`)) {
-		t.Errorf("the result has %d bytes: %.100s", len(got), got)
+	got, err := work.Await[json.RawMessage](j.t.Context(), j.client, j.id)
+	check(j.t, err)
+	if !registry.EqualJSON(registry.JSON(got), registry.JSON(`[null,`+largeValue+`,[[`+largeValue+`]],"ready",true,null]`)) {
+		j.t.Errorf("the result has %d bytes: %.100s", len(got), got)
 	}
 	j.had(map[string]int{"fetch": 1, "ready": 1})
 	j.wrote("before after")

@@ -81,8 +81,6 @@ type world struct {
 	client  *client.Client
 	url     string
 	jobs    sync.Map
-	// released has the workers of a release, under the names that [released] gives them.
-	released map[string]workerCommand
 }
 
 // binaryDir outlasts every test, because parallel tests share the binary in it.
@@ -176,21 +174,22 @@ type workerCommand struct{ args, settings []string }
 // start starts a worker for a kind. settings override the defaults of its environment.
 func (w *world) start(t *testing.T, language, kind string, settings ...string) *worker {
 	t.Helper()
+	return w.startWorker(t, workerCommand{args: languages()[language]}, kind, settings...)
+}
+
+func (w *world) startWorker(t *testing.T, command workerCommand, kind string, settings ...string) *worker {
+	t.Helper()
 	defaults := []string{"SCENARIO_KIND=" + kind, "SCENARIO_URL=" + w.url, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=10000"}
-	command, found := w.released[language]
-	if !found {
-		command.args = languages()[language]
-	}
 	p := w.startCommand(t, command.args, slices.Concat(defaults, command.settings, settings))
-	p.logOnFailure(t, language)
+	p.logOnFailure(t, kind)
 	return p
 }
 
-func (p *worker) logOnFailure(t *testing.T, language string) {
+func (p *worker) logOnFailure(t *testing.T, name string) {
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {
-			t.Logf("the %s worker wrote:\n%s", language, &p.output)
+			t.Logf("the %s worker wrote:\n%s", name, &p.output)
 		}
 	})
 }
@@ -320,6 +319,15 @@ func (j *job) had(want map[string]int) {
 	j.mu.Unlock()
 	if !maps.Equal(got, want) {
 		j.t.Errorf("the effects are %v, want %v; %s", got, want, j.describe())
+	}
+}
+
+// keptKey checks that every run of a step had the same idempotency key.
+func (j *job) keptKey(name string) {
+	j.t.Helper()
+	runs := j.made(name)
+	if slices.ContainsFunc(runs, func(e effect) bool { return e.Key != runs[0].Key }) {
+		j.t.Errorf("the idempotency key has changed: %+v", runs)
 	}
 }
 

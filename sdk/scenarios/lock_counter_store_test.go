@@ -56,6 +56,19 @@ func (s *counterStore) state() counterState {
 	return state
 }
 
+// checkExact checks that no increment was lost.
+func (s *counterStore) checkExact() {
+	final := s.state()
+	accepted := 0
+	for _, count := range final.accepted {
+		accepted += count
+	}
+	if final.value != accepted {
+		s.t.Errorf("the counter is %d after %d accepted increments", final.value, accepted)
+	}
+	s.t.Logf("accepted writes: %v; rejected writes: %v", final.accepted, final.rejected)
+}
+
 func (s *counterStore) delayRead(name string) (respond func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,6 +102,9 @@ func (s *counterStore) read(name string, token int) (value int, delay <-chan str
 	defer s.mu.Unlock()
 	if token < s.fence {
 		return s.value, nil
+	}
+	if token == s.fence {
+		s.t.Errorf("%s has read with token %d, which an earlier holder had", name, token)
 	}
 	// Fencing alone would keep the counter exact under a lock that excludes no rival. A holder that
 	// has not written was granted the lock after the last write, so it cannot have lost it this soon.

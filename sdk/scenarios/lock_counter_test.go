@@ -34,16 +34,7 @@ func TestLockedCounter(t *testing.T) {
 	}
 	c.killLeader()
 	c.awaitIncrements("the failover")
-
-	final := c.store.state()
-	accepted := 0
-	for _, count := range final.accepted {
-		accepted += count
-	}
-	if final.value != accepted {
-		t.Errorf("the counter is %d after %d accepted increments", final.value, accepted)
-	}
-	t.Logf("accepted writes: %v; rejected writes: %v", final.accepted, final.rejected)
+	c.store.checkExact()
 }
 
 // contest has one contender of each name.

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestPermits is apart from TestHandlers, because a released worker cannot run these scenarios.
 func TestPermits(t *testing.T) {
 	t.Parallel()
 	w, tests := newWorldOf(t, 1), make(map[string]func(*testing.T))

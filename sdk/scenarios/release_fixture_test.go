@@ -22,9 +22,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-var newRelease = flag.String("release", "", "record the suspended jobs of the release `name`")
+var newRelease = flag.String("release", "", "record the fixtures of the release `name`")
 
-// A release's fixture has the data directory n1, and jobsFile with each recordedJob by a name.
+// A release's fixture has the data directory n1, the value store, and jobsFile with each recordedJob by a name.
 // Its jobs have no deadlines within decades, so the age of the fixture does not matter.
 const jobsFile = "jobs.json"
 
@@ -43,50 +43,75 @@ const hintsWorker = "../python/tests/hints_worker.py"
 
 var hintsKinds = []string{"hints", "hints-unversioned"}
 
-// TestRecordTheStrictJobsOfARelease runs the node and the workers that it has built from the release's
-// commit, and packs what they leave. This version only submits the jobs.
-func TestRecordTheStrictJobsOfARelease(t *testing.T) {
-	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
+// recording has the node of the release that -release names. This version only submits the jobs.
+type recording struct {
+	*world
+	release release.Release
+	source  source
+	dir     string
+}
+
+func startRecording(t *testing.T) *recording {
+	r := releasetest.ToRecord(t, *newRelease)
 	if len(languages()) < 3 {
 		t.Fatal("set SCENARIO_PYTHON and SCENARIO_TYPESCRIPT")
 	}
 	node, err := gobuild.Release(t.Context(), r, t.TempDir())
 	check(t, err)
-	workers := buildReleasedWorkers(t, r, releasetest.Checkout(t, r))
-	w := startWorld(t, localcluster.Options{Binary: node, Dir: dir, Nodes: 1})
-	w.released = workers
+	source := releasedSource(t, r)
+	dir := t.TempDir()
+	return &recording{startFixtureWorld(t, node, dir), r, source, dir}
+}
 
+func startFixtureWorld(t *testing.T, binary, dir string) *world {
+	values := filepath.Join(dir, "values")
+	check(t, os.MkdirAll(values, 0o700))
+	return startWorld(t, localcluster.Options{Binary: binary, Dir: dir, Nodes: 1, Args: []string{"--value-store", values}})
+}
+
+func (j *job) recorded() recordedJob { return recordedJob{j.id, j.effects} }
+
+func (w *world) recordedByID() map[string]recordedJob {
+	recorded := make(map[string]recordedJob)
+	for _, value := range w.jobs.Range {
+		j := value.(*job)
+		recorded[j.id] = j.recorded()
+	}
+	return recorded
+}
+
+func TestRecordTheStrictJobsOfARelease(t *testing.T) {
+	w := startRecording(t)
 	recorded := make(map[string]recordedJob)
 	for _, language := range languageNames() {
-		worker := w.start(t, released(r, language), language, strict)
-		j := suspendStrictJob(t, w, language)
+		worker := w.startWorker(t, w.source.scenarioWorker(t, language), language, strict)
+		recorded[language] = suspendStrictJob(t, w.world, language).recorded()
 		worker.shutDown(t)
-		recorded[language] = recordedJob{j.id, j.effects}
 	}
-	python := workers[released(r, "python")]
-	worker := w.startCommand(t, []string{python.args[0], hintsWorker}, append(python.settings, "SCENARIO_URL="+w.url, "PYTHONHASHSEED=1"))
+	python := []string{os.Getenv("SCENARIO_PYTHON"), hintsWorker}
+	worker := w.startCommand(t, python, []string{w.source.pythonPath(), "SCENARIO_URL=" + w.url, "PYTHONHASHSEED=1"})
 	for _, kind := range hintsKinds {
 		j := w.submit(t, kind, program{}, nil)
 		j.awaitSuspension()
-		recorded[kind] = recordedJob{j.id, j.effects}
+		recorded[kind] = j.recorded()
 	}
 	worker.shutDown(t)
-	w.packFixture(t, dir, r.Name()+".zip", recorded)
+	w.pack(t, ".zip", recorded)
 }
 
-// packFixture kills the node, and packs the cluster's directory.
-func (w *world) packFixture(t *testing.T, dir, name string, recorded map[string]recordedJob) {
+// pack kills the node, and packs the cluster's directory.
+func (w *recording) pack(t *testing.T, suffix string, recorded map[string]recordedJob) {
 	check(t, w.cluster.Node(0).Kill())
 	text, err := json.MarshalIndent(recorded, "", "  ")
 	check(t, err)
-	check(t, os.WriteFile(filepath.Join(dir, jobsFile), text, 0o600))
+	check(t, os.WriteFile(filepath.Join(w.dir, jobsFile), text, 0o600))
 	check(t, os.Remove(w.cluster.Node(0).LogPath()))
-	file, err := os.OpenFile(filepath.Join(fixtureDir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	file, err := os.OpenFile(filepath.Join(fixtureDir, w.release.Name()+suffix), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if err != nil {
 		t.Fatalf("files of a release are never written again: %v", err)
 	}
 	packed := zip.NewWriter(file)
-	check(t, errors.Join(packed.AddFS(os.DirFS(dir)), packed.Close(), file.Close()))
+	check(t, errors.Join(packed.AddFS(os.DirFS(w.dir)), packed.Close(), file.Close()))
 }
 
 // suspendStrictJob leaves a job that waits for a signal inside a step. Its concurrent steps have
@@ -131,14 +156,9 @@ func openFixture(t *testing.T, name string) (w *world, recorded map[string]recor
 	text, err := fs.ReadFile(files, jobsFile)
 	check(t, err)
 	check(t, json.Unmarshal(text, &recorded))
-	copyData := func(id, dir string) error {
-		data, err := fs.Sub(files, id)
-		if err != nil {
-			return err
-		}
-		return os.CopyFS(dir, data)
-	}
-	return startWorld(t, localcluster.Options{Binary: holdfastBinary(t), Dir: t.TempDir(), Nodes: 1, Volume: copyData}), recorded
+	dir := t.TempDir()
+	check(t, os.CopyFS(dir, files))
+	return startFixtureWorld(t, holdfastBinary(t), dir), recorded
 }
 
 // adopt continues to count the effects of a recorded job.
@@ -158,9 +178,7 @@ func finishStrictJob(t *testing.T, w *world, language string, recorded recordedJ
 	record := j.completes(`["first", "ok", {"caught": "declined"}, null, [["slow", "after slow"], ["fast", "after fast"]], [[1], [2]], ["inner", true], "last"]`)
 	// Only the step around the wait has no result yet, so only it runs again.
 	j.had(map[string]int{"first": 1, "flaky": 2, "card": 1, "slow": 1, "after slow": 1, "fast": 1, "after fast": 1, "outer": 2, "inner": 1, "last": 1})
-	if runs := j.made("outer"); runs[0].Key != runs[len(runs)-1].Key {
-		t.Errorf("the idempotency key has changed: %+v", runs)
-	}
+	j.keptKey("outer")
 	j.hadNoTrouble(record)
 }
 

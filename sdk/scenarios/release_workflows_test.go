@@ -13,12 +13,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
-	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -33,21 +30,10 @@ func turnID(framework string, i int) string { return fmt.Sprint(framework, "-tur
 
 // TestRecordTheWorkflowsOfARelease runs the release's node, and the fixture workers with its SDKs.
 func TestRecordTheWorkflowsOfARelease(t *testing.T) {
-	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
-	if len(languages()) < 3 {
-		t.Fatal("set SCENARIO_PYTHON and SCENARIO_TYPESCRIPT")
-	}
-	node, err := gobuild.Release(t.Context(), r, t.TempDir())
-	check(t, err)
-	source := releasetest.Checkout(t, r)
-	typescript := filepath.Join(source, "sdk/typescript")
-	build(t, ".", "cp", "../typescript/test/fixture-worker.ts", filepath.Join(typescript, "test"))
-	buildTypeScript(t, typescript)
-	w := startWorld(t, localcluster.Options{Binary: node, Dir: dir, Nodes: 1})
-
+	w := startRecording(t)
 	var failing []*job
 	for _, language := range languageNames() {
-		w.startFixtureWorker(t, language, source, typescript, "PYTHONPATH="+filepath.Join(source, "sdk/python/src"))
+		w.startFixtureWorker(t, language, w.source.fixtureWorker(t, language))
 		w.suspendWorkflow(t, language, language)
 		for i := range failedWorkflows {
 			failing = append(failing, w.suspendWorkflow(t, language, failedID(language, i)))
@@ -69,35 +55,29 @@ func TestRecordTheWorkflowsOfARelease(t *testing.T) {
 		}
 	}
 
-	recorded := make(map[string]recordedJob)
-	for _, value := range w.jobs.Range {
-		j := value.(*job)
-		recorded[j.id] = recordedJob{j.id, j.effects}
-	}
 	for i := failedWorkflows - 1; i < len(failing); i += failedWorkflows {
 		failing[i].await("the handler is still due", func(r *registry.ProcessRecord) bool { return r.Runs.FailureHandler.Due })
 	}
-	w.packFixture(t, dir, r.Name()+".workflows.zip", recorded)
+	w.pack(t, ".workflows.zip", w.recordedByID())
 }
 
-// startFixtureWorker takes the Go module and the built TypeScript SDK from the given directories.
-func (w *world) startFixtureWorker(t *testing.T, language, module, typescript string, settings ...string) {
-	var command []string
+// fixtureWorker returns the version's own worker in Python and TypeScript, where it needs the agent
+// frameworks of the SDK's tests.
+func (s source) fixtureWorker(t *testing.T, language string) workerCommand {
 	switch language {
-	case "go":
-		file, err := filepath.Abs("testdata/fixture_worker.go")
-		check(t, err)
-		command = []string{filepath.Join(t.TempDir(), "worker")}
-		build(t, module, "go", "build", "-o", command[0], file)
 	case "python":
-		command = []string{os.Getenv("SCENARIO_PYTHON"), "../python/tests/fixture_worker.py"}
+		file := filepath.Join(s.root, "sdk/python/tests/fixture_worker.py")
+		return workerCommand{[]string{os.Getenv("SCENARIO_PYTHON"), file}, []string{s.pythonPath()}}
 	case "typescript":
-		command = []string{"node", filepath.Join(typescript, "build/test/fixture-worker.js")}
+		return workerCommand{args: []string{"node", filepath.Join(s.typescript, "build/test/fixture-worker.js")}}
 	}
+	return s.application(t, language, "fixture_worker")
+}
+
+func (w *world) startFixtureWorker(t *testing.T, language string, command workerCommand, settings ...string) {
 	model := httptest.NewServer(http.HandlerFunc(w.serveModel))
 	t.Cleanup(model.Close)
-	p := w.startCommand(t, command, append(settings, "SCENARIO_URL="+w.url, "SCENARIO_MODEL_URL="+model.URL))
-	p.logOnFailure(t, language)
+	w.startWorker(t, command, language, append(settings, "SCENARIO_MODEL_URL="+model.URL)...)
 
 	// The agent frameworks take long to load, and polling would slow them down.
 	ready, err := work.Submit(t.Context(), w.client, language, nil)
@@ -177,15 +157,16 @@ func (w *world) submitTurn(t *testing.T, framework string, earlier ...*job) *job
 // handlers and chats that each release has left. It is not parallel, because loading the agent
 // frameworks would starve the tests of short leases.
 func TestReleasedWorkflowsFinish(t *testing.T) {
-	for _, r := range release.Since(5) {
-		for _, language := range languageNames() {
+	for _, language := range languageNames() {
+		worker := todaysSource(t).fixtureWorker(t, language)
+		for _, r := range release.Since(5) {
 			t.Run(r.Name()+"/"+language, func(t *testing.T) {
 				w, recorded := openFixture(t, r.Name()+".workflows.zip")
 				jobs := make(map[string]*job)
 				for id, j := range recorded {
 					jobs[id] = w.adopt(t, j)
 				}
-				w.startFixtureWorker(t, language, ".", os.Getenv("SCENARIO_TYPESCRIPT"), "SCENARIO_DEPLOYED=1")
+				w.startFixtureWorker(t, language, worker, "SCENARIO_DEPLOYED=1")
 				resumeWorkflow(jobs[language], language)
 				for i := range failedWorkflows {
 					repairWorkflow(jobs[failedID(language, i)])
@@ -217,9 +198,7 @@ func repairWorkflow(j *job) {
 	check(j.t, err)
 	j.hadNoTrouble(j.completes(finishedSteps))
 	j.had(map[string]int{"slow": 1, "fast": 1, "remind": 1, "charge": 2, "handle declined": 1})
-	if runs := j.made("charge"); runs[0].Key != runs[len(runs)-1].Key {
-		j.t.Errorf("the idempotency key has changed: %+v", runs)
-	}
+	j.keptKey("charge")
 }
 
 // continueChat queues a third turn behind the second, which waits for an approval.

@@ -19,21 +19,14 @@ const (
 	excuseShared    = "a shared limiter"
 )
 
-// These apply only in the modes mixed and no-delays.
-const (
-	excuseRelease  = "a released worker took part"
-	excuseNoDelays = "the engine has no delays"
-)
+// excuseNoDelays applies only in the mode no-delays.
+const excuseNoDelays = "the engine has no delays"
 
 // closeFinish is how shortly before its deadline a timeout's last step ends in a close race.
 const closeFinish = 50 * time.Millisecond
 
 // callName matches the name of a node in the message of an engine.
 var callName = regexp.MustCompile(`\d+\.\d+`)
-
-func (h *history) releaseTookPart() bool {
-	return h.mode == modeMixed && h.any(func(o observation) bool { return o.Type == "begin" && o.Value != "" })
-}
 
 // binds reports whether the journal can tell that the handler has acted on a choice.
 func (h *history) binds(n *node, c choice) bool {
@@ -100,11 +93,8 @@ func (h *history) excuseForStart(n *node, c choice, moment int) string {
 
 // excuseForAnyReplay says why a lenient replay may have stopped waiting for the recorded order.
 func (h *history) excuseForAnyReplay() string {
-	switch {
-	case h.mode == modeNoDelays:
+	if h.mode == modeNoDelays {
 		return excuseNoDelays
-	case h.releaseTookPart():
-		return excuseRelease
 	}
 	return ""
 }

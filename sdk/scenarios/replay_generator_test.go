@@ -26,8 +26,8 @@ type generator struct {
 	*rand.Rand
 	number, nodes int
 	language      string
-	// cancels is false for a language that cannot cancel a call, and released leaves out newer calls.
-	cancels, released, strict bool
+	// cancels is false for a language that cannot cancel a call.
+	cancels, strict bool
 	// slow allows constructs that the quick form has no time for.
 	slow bool
 }
@@ -45,9 +45,9 @@ type place struct {
 // generate returns one of the handlers of a seed, under a number of its own.
 func generate(seed uint64, which, number int, language string, mode replayMode) plan {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number, language: language}
-	g.cancels, g.released, g.slow = language != "typescript", mode == modeMixed || mode == modeRelease, which > quickHandlers
+	g.cancels, g.slow = language != "typescript", which > quickHandlers
 	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, which: which}
-	g.strict = g.chance(50) && mode != modeMixed || mode == modeNoDelays
+	g.strict = g.chance(50) || mode == modeNoDelays
 	p.versioned = g.strict
 	for range g.between(1, 3) {
 		p.Ops = append(p.Ops, g.topLevel()...)
@@ -125,7 +125,7 @@ func (g *generator) topLevel() []*node {
 		fail := g.node("fail")
 		fail.Limit = g.between(1, 3)
 		return append(g.construct(place{}), fail)
-	case roll < 17 && !g.released: // 0.3.0 never sends the request
+	case roll < 17:
 		return []*node{g.requestInTheBackground()}
 	case roll < 21 && g.cancels:
 		return []*node{g.abandonedStep()}
@@ -154,7 +154,7 @@ func (g *generator) construct(at place) []*node {
 		return []*node{g.choose()}
 	case roll < 62:
 		return []*node{g.request()}
-	case roll < 65 && !g.released:
+	case roll < 65:
 		return []*node{g.poll()}
 	case roll < 68:
 		return []*node{g.children()}
@@ -260,7 +260,7 @@ func (g *generator) all(branch func() []*node) *node {
 func (g *generator) limiter(branch func() []*node) *node {
 	n := g.all(branch)
 	n.Branches, n.Limit = append(n.Branches, branch()), g.between(1, 2)
-	if g.chance(50) && !g.released {
+	if g.chance(50) {
 		n.Op, n.Style = "map", ""
 		return n
 	}

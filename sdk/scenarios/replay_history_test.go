@@ -140,7 +140,7 @@ func (h *history) stored(end observation) bool {
 	})
 }
 
-// beginning returns the first report of a run, which has the job's ID and the worker's release.
+// beginning returns the first report of a run, which has the job's ID.
 func (h *history) beginning(run string) observation {
 	return h.seen[h.find(0, len(h.seen), func(o observation) bool { return o.Run == run })]
 }
@@ -157,7 +157,7 @@ func (h *history) stale(moment int) bool {
 // strict reports whether the function of a node is replayed strictly at a moment. A step that has
 // failed may take another path when it runs again, and so may those inside it.
 func (h *history) strict(n *node, moment int) bool {
-	return h.versioned && h.mode != modeRelease && !h.before(moment, func(o observation) bool {
+	return h.versioned && !h.before(moment, func(o observation) bool {
 		return o.Type == "lenient" || o.Type == "fail" && h.inside(n, h.node(o.Name))
 	})
 }

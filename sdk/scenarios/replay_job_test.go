@@ -168,14 +168,14 @@ func (j *watchedJob) noteStops(stops map[uint64]bool) {
 }
 
 // wake does now what the fallback of a provisional suspension would do later, and releases a job
-// that may be stranded by a released worker, or by one that confirms its suspensions without delay.
+// that may be stranded by a worker that confirms its suspensions without delay.
 func (j *watchedJob) wake() {
 	switch runs := j.record.Runs; {
 	case runs.Parked.Provisional && *replayHandlers <= mostImpatientHandlers:
 		j.note("early fallback wake", "")
 		token := runs.PastLeases[len(runs.PastLeases)-1].FencingToken
 		j.update(registry.ProcessUpdate{Suspension: &registry.SuspensionUpdate{FencingToken: token, Late: new(registry.LateCall)}})
-	case !runs.Parked.Provisional && (j.replays.mode == modeMixed || j.replays.mode == modeNoDelays):
+	case !runs.Parked.Provisional && j.replays.mode == modeNoDelays:
 		j.note("release by an operator", "")
 		j.update(registry.ProcessUpdate{NotBefore: new(registry.Moment)})
 	}

@@ -64,13 +64,9 @@ func (h *history) checkSteps() (found []finding) {
 		default:
 			keys[o.Name], owners[o.Value] = o.Value, o.Name
 		}
-		if f.what == "" {
-			continue
+		if f.what != "" {
+			return []finding{f}
 		}
-		if queued != nil && h.releaseTookPart() {
-			f.excuse = excuseRelease
-		}
-		return []finding{f}
 	}
 	return nil
 }
@@ -224,11 +220,7 @@ func (h *history) checkKnownChoices() []finding {
 		case n.Op == "version" && h.versioned && o.Value != "1":
 			return []finding{violation("a new job has an old version", n, "%s at %d", o.Name, i)}
 		case n.Op == "select" && n.Style == "timers" && o.Value != "10", n.Op == "race" && h.laterTimerWon(n, i):
-			f := violation("a choice ignores the time of readiness", n, "%s at %d", o.Name, i)
-			if h.releaseTookPart() {
-				f.excuse = excuseRelease
-			}
-			return []finding{f}
+			return []finding{violation("a choice ignores the time of readiness", n, "%s at %d", o.Name, i)}
 		}
 	}
 	return nil

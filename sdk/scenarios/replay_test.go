@@ -29,8 +29,6 @@ type replayMode string
 const (
 	modeToday    replayMode = "today"
 	modeNoDelays replayMode = "no-delays"
-	modeMixed    replayMode = "mixed"
-	modeRelease  replayMode = "release"
 )
 
 var (
@@ -39,7 +37,7 @@ var (
 	replayOnly     = flag.Int("replay.only", 0, "the number of one handler, which every job then runs")
 	replayWith     = flag.String("replay.with", "", "a construct that every handler has, such as \"race cancel\"")
 	replayUntil    = flag.String("replay.until", "", "stop at the first violation that contains this text")
-	replayModeName = flag.String("replay.mode", string(modeToday), "today, no-delays, mixed or release")
+	replayModeName = flag.String("replay.mode", string(modeToday), "today or no-delays")
 	replayCheck    = flag.Bool("replay.check", false, "also run the deploy check again and again, and print its findings")
 	replayDetails  = flag.Int("replay.details", 1, "how many jobs to print for each kind of violation")
 )
@@ -54,7 +52,7 @@ const (
 // its first run. README.md describes it.
 func TestReplay(t *testing.T) {
 	seed, mode := cmp.Or(*replaySeed, rand.Uint64N(1e9)+1), replayMode(*replayModeName)
-	if !slices.Contains([]replayMode{modeToday, modeNoDelays, modeMixed, modeRelease}, mode) {
+	if mode != modeToday && mode != modeNoDelays {
 		t.Fatalf("unknown mode %q", mode)
 	}
 	t.Logf("seed %d", seed)
@@ -95,7 +93,7 @@ func (r *replays) count(format string, args ...any) int {
 }
 
 func (r *replays) run() {
-	plans, commands := r.plans(), r.workerCommands()
+	plans, command := r.plans(), r.workerCommand()
 	r.world = newWorldOf(r.t, 1)
 	reports := r.listen()
 	var jobs sync.WaitGroup
@@ -118,9 +116,9 @@ func (r *replays) run() {
 		}
 	})
 	if *replayCheck {
-		jobs.Go(func() { r.checkUntil(submitted, commands[0]) })
+		jobs.Go(func() { r.checkUntil(submitted, command) })
 	}
-	r.disturb(commands, reports, submitted)
+	r.disturb(command, reports, submitted)
 	deadline := time.AfterFunc(longestRecovery, func() { r.overdue.Store(true) })
 	defer deadline.Stop()
 	jobs.Wait()
@@ -131,9 +129,17 @@ func (r *replays) run() {
 	r.t.Logf("%d handlers with seed %d in mode %s:%s", *replayHandlers, r.seed, r.mode, &table)
 }
 
+func (r *replays) workerCommand() []string {
+	return map[string][]string{
+		"go":         {os.Args[0]},
+		"python":     {os.Getenv("SCENARIO_PYTHON"), "../python/tests/replay_worker.py"},
+		"typescript": {"node", filepath.Join(os.Getenv("SCENARIO_TYPESCRIPT"), "build/test/replay-worker.js")},
+	}[r.language]
+}
+
 // checkUntil runs the deploy check with the unchanged worker, while the jobs are in all their states.
-func (r *replays) checkUntil(submitted <-chan struct{}, command workerCommand) {
-	args := append([]string{"--kind", lenientKind, "--kind", strictKind, "--"}, command.args...)
+func (r *replays) checkUntil(submitted <-chan struct{}, command []string) {
+	args := append([]string{"--kind", lenientKind, "--kind", strictKind, "--"}, command...)
 	settings := []string{"SCENARIO_REPORTS=" + os.DevNull, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=1", fmt.Sprint("HOLDFAST_REPLAY_TIMEOUT_MS=", replayTimeoutMs)}
 	for left := 3; left > 0; {
 		report, _ := r.runCheck(r.t, args, settings)
@@ -191,22 +197,19 @@ func (r *replays) listen() string {
 	return path
 }
 
-// disturb runs a worker for each command, and replaces one after the other, by a kill or a shutdown,
+// disturb runs two workers, and replaces one after the other, by a kill or a shutdown,
 // until the last jobs have had time to meet a fault.
-func (r *replays) disturb(commands []workerCommand, reports string, submitted <-chan struct{}) {
+func (r *replays) disturb(command []string, reports string, submitted <-chan struct{}) {
 	random := rand.New(rand.NewPCG(r.seed, 0))
-	start := func(i int) *worker {
+	start := func() *worker {
 		settings := []string{"SCENARIO_REPORTS=" + reports, "SCENARIO_LEASE_MS=2000", fmt.Sprint("HOLDFAST_REPLAY_TIMEOUT_MS=", replayTimeoutMs),
 			fmt.Sprint("SCENARIO_DRAIN_MS=", 1+300*random.IntN(2))}
 		if r.mode == modeNoDelays {
 			settings = append(settings, "HOLDFAST_TEST_NO_DELAYS=1")
 		}
-		return r.startCommand(r.t, commands[i].args, slices.Concat(settings, commands[i].settings))
+		return r.startCommand(r.t, command, settings)
 	}
-	var workers []*worker
-	for i := range commands {
-		workers = append(workers, start(i))
-	}
+	workers := []*worker{start(), start()}
 	for round, left := 0, 2; left > 0; round++ {
 		i := round % len(workers)
 		time.Sleep(milliseconds(800 + random.IntN(1700)))
@@ -228,7 +231,7 @@ func (r *replays) disturb(commands []workerCommand, reports string, submitted <-
 		fault := []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[(round+round/2)%2]
 		r.count("fault: worker %s", fault)
 		_ = workers[i].Process.Signal(fault) // it may have exited
-		workers[i] = start(i)
+		workers[i] = start()
 	}
 }
 

@@ -160,10 +160,10 @@ func (f *function) choose(ctx context.Context, n *node) error {
 }
 
 func (f *function) version(ctx context.Context, n *node) error {
-	version := handlerVersion(f.run)
+	version := f.run.HandlerVersion()
 	if version == 0 {
 		err := f.observe(ctx, n, func() (_ string, err error) {
-			version, err = work.Version(ctx, f.run, n.Name, 1) //lint:ignore SA1019 released programs use it
+			version, err = work.Version(ctx, f.run, n.Name, 1) //lint:ignore SA1019 stored journals have version markers
 			return strconv.Itoa(version), err
 		})
 		if err != nil {

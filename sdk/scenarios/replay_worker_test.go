@@ -21,8 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// This file is the Go worker of the replay test. The files replay_worker*_test.go are also compiled
-// against the last release, so newer calls belong in replay_api_test.go.
+// This file is the Go worker of the replay test.
 
 // queues are the limiters that all jobs of the process share.
 var queues sync.Map
@@ -48,8 +47,8 @@ func serveReplays() error {
 		r := &handlerRun{handler: h, run: run, id: rand.Text()[:6], reports: reports}
 		return r.handle(ctx)
 	}
-	handleLeniently(w, lenientKind, handle)
-	handleStrictly(w, strictKind, handle)
+	work.HandleWith(w, lenientKind, handle, work.Checkable())
+	work.HandleWith(w, strictKind, handle, work.HandlerVersion(1), work.Checkable())
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	return w.Run(ctx)
@@ -82,7 +81,7 @@ func (r *handlerRun) report(what, name, value string, cut bool) {
 }
 
 func (r *handlerRun) handle(ctx context.Context) (choices, error) {
-	r.report("begin", r.run.ID(), os.Getenv("SCENARIO_RELEASE"), false)
+	r.report("begin", r.run.ID(), "", false)
 	made, err := r.call(ctx, r.Ops, r.Cleanup)
 	r.report("return", "", outcomeOf("", err), ctx.Err() != nil)
 	return made, err
@@ -168,11 +167,12 @@ func (f *function) perform(ctx context.Context, n *node) error {
 	case "background":
 		return f.background(ctx, n)
 	case "map":
-		return mapItems(ctx, f.run, n.Name, n.Branches, n.Limit, func(ctx context.Context, ops []*node) error {
+		_, err := work.Map(ctx, f.run, n.Name, n.Branches, n.Limit, func(ctx context.Context, ops []*node) (any, error) {
 			f.report("acquire", n.Name, ops[0].Name, false)
 			defer f.report("release", n.Name, ops[0].Name, false)
-			return f.sequence(ctx, ops...)
+			return nil, f.sequence(ctx, ops...)
 		})
+		return err
 	case "queue":
 		queue, _ := queues.LoadOrStore(n.Style, make(chan struct{}, 1))
 		return f.limited(work.Scope(ctx, n.Name), n, queue.(chan struct{}), n.Ops)

@@ -177,7 +177,7 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 	case "scope":
 		return interpret(work.Scope(ctx, o.Name), run, o.Ops)
 	case "version":
-		//lint:ignore SA1019 released programs use it
+		//lint:ignore SA1019 stored journals have version markers
 		return work.Version(ctx, run, o.Name, o.Latest)
 	case "long":
 		return work.ShouldContinueAsNew(ctx, run, o.Name)

@@ -1,5 +1,5 @@
-// This program increments the counter at the URL of its argument under a lock, again and again. It is
-// compiled against a release, and against today's client. It exits if a call fails or it loses the lock.
+// This application increments the counter at SCENARIO_URL under a lock, again and again. It runs with
+// the previous release's client and with today's, and exits if a call fails or it loses the lock.
 package main
 
 import (
@@ -18,13 +18,11 @@ func main() {
 	c, err := client.Dial(nil)
 	check(err)
 	for {
-		lease, err := client.Lock(ctx, c, "locks/counter", 30*time.Second)
+		lease, err := client.Lock(ctx, c, "locks/counter", 30*time.Second, client.WithTemporary())
 		check(err)
-		increment(os.Args[1], lease.Fence().FencingToken)
+		increment(os.Getenv("SCENARIO_URL"), lease.Fence().FencingToken)
 		check(lease.Err())
 		check(lease.Release(ctx))
-		// Nodes of 0.6.0 have no queue, so a holder that locks again at once would starve its rivals.
-		time.Sleep(100 * time.Millisecond)
 	}
 }
 

@@ -1,5 +1,5 @@
 // This worker records and finishes the workflows of a release's fixture, so it must keep its calls.
-// It uses only the API of 0.5.0. See README.md.
+// See README.md.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // This worker has a payroll that handles the failures of its steps and fails at its end, and a saga.
-// It uses only the API of 0.5.0.
+// It records and finishes the workflows of releases' fixtures, so it must keep its calls.
 package main
 
 import (
@@ -26,14 +26,14 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	w := work.NewWorker(c)
-	work.HandleWorkflow(w, "go", payroll)
-	work.HandleWorkflow(w, "go-saga", saga)
+	work.HandleWorkflow(w, os.Getenv("SCENARIO_KIND"), payroll)
+	work.HandleWorkflow(w, os.Getenv("SCENARIO_KIND")+"-saga", saga)
 	if err := w.Run(ctx); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// person is a struct, so that the entries of today's worker have a digest which 0.5.0 does not know.
+// person is a struct, so that the map's entries have a digest which those of 0.5.0 lack.
 type person struct{ Name string }
 
 func payroll(ctx context.Context, run *work.Run, _ any) ([]bool, error) {

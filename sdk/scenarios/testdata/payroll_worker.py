@@ -1,4 +1,4 @@
-"""The workflows of payroll_worker.go. They use only the API of 0.5.0."""
+"""The workflows of payroll_worker.go. They must keep their calls."""
 
 import asyncio
 import contextlib
@@ -7,6 +7,8 @@ import os
 import aiohttp
 
 from holdfast_sdk import Holdfast, PermanentError, Run, StepError, Worker
+
+KIND = os.environ["SCENARIO_KIND"]
 
 app = Holdfast()
 
@@ -19,7 +21,7 @@ async def effect(run: Run, name: str) -> None:
         raise PermanentError(reply["code"])
 
 
-@app.workflow("python")
+@app.workflow(KIND)
 async def payroll(run: Run, _: object) -> list[bool]:
     async def succeeds(name: str) -> bool:
         try:
@@ -39,13 +41,13 @@ async def payroll(run: Run, _: object) -> list[bool]:
     return paid
 
 
-@app.workflow("python-saga")
+@app.workflow(f"{KIND}-saga")
 async def saga(run: Run, _: object) -> None:
     await run.step("pay", effect, run, "pay")
     try:
         await run.wait_for("go", bool)
         await run.step("ship", effect, run, "ship")
-    except (StepError, asyncio.CancelledError):
+    except StepError, asyncio.CancelledError:
         with run.cleanup():
             with contextlib.suppress(StepError):
                 await run.step("undo", effect, run, "undo")

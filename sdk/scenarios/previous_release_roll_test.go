@@ -3,70 +3,56 @@
 package scenarios
 
 import (
-	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
-	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 )
 
-var upgradePause = flag.Duration("upgrade.pause", 0, "let TestReleasedProgram_UpgradeUnderLoad keep the load on for this long after each restart")
-
-// TestReleasedProgram_UpgradeUnderLoad follows docs/operations/upgrades.md from the newest release,
-// while that release's workers and lock holders keep running.
-func TestReleasedProgram_UpgradeUnderLoad(t *testing.T) {
-	old := release.Newest()
-	releasetest.SkipUnlessSelected(t, old)
-	source := releasetest.Checkout(t, old)
-	oldBinary := filepath.Join(t.TempDir(), "holdfast")
-	build(t, source, "go", "build", "-o", oldBinary, "./cmd/holdfast")
+// TestPreviousRelease_Roll follows docs/operations/upgrades.md from the previous release and back, while
+// that release's workers and lock holders keep running beside today's.
+func TestPreviousRelease_Roll(t *testing.T) {
+	previous := release.Newest()
+	oldBinary, err := gobuild.Release(t.Context(), previous, t.TempDir())
+	check(t, err)
 	newBinary := holdfastBinary(t)
-	oldHolder := buildCountingHolder(t, source)
-	newHolder := buildCountingHolder(t, ".")
-	oldWorkers := buildReleasedWorkers(t, old, source)
+	oldSource := releasedSource(t, previous)
+	newSource := todaysSource(t)
+
+	// The builds come first, so that they do not compete with the load.
+	var workloads []workload
+	holders := make(map[string]workerCommand)
+	for _, language := range languageNames() {
+		workloads = append(workloads, buildWorkloads(t, language, oldSource, newSource)...)
+		holders["old-"+language] = oldSource.application(t, language, "counting_holder")
+		holders["new-"+language] = newSource.application(t, language, "counting_holder")
+	}
 
 	u := startUpgrade(t, oldBinary)
-	u.released = oldWorkers
-	for _, language := range languageNames() {
-		u.startJobs(released(old, language))
+	for _, w := range workloads {
+		u.startJobs(w)
 	}
-	u.startContender("old-go-1", oldHolder)
-	u.startContender("old-go-2", oldHolder)
-	u.startLeaseHold(oldBinary)
+	for name, command := range holders {
+		u.startContender(name, command)
+	}
 	u.awaitProgress("the start")
 
-	holdFormat := fmt.Sprint("--hold-format=", old.Format)
-	u.restartNodes("upgrade", old.Format, newBinary, holdFormat)
-	for _, language := range languageNames() {
-		u.startJobs(language)
-	}
-	u.startContender("new-go", newHolder)
-	u.awaitProgress("the start of today's clients")
-
-	u.restartNodes("rollback", old.Format, oldBinary, holdFormat)
-	u.restartNodes("second upgrade", old.Format, newBinary, holdFormat)
+	holdFormat := fmt.Sprint("--hold-format=", previous.Format)
+	u.restartNodes("upgrade", previous.Format, newBinary, holdFormat)
+	u.restartNodes("rollback", previous.Format, oldBinary, holdFormat)
+	u.restartNodes("second upgrade", previous.Format, newBinary, holdFormat)
 	u.restartNodes("finalization", fsm.NewestFormat, newBinary)
 
-	u.finishJobs()
 	u.finishLocks()
+	u.finishJobs()
 	u.verifyReplicas()
-}
-
-func buildCountingHolder(t *testing.T, source string) string {
-	file, err := filepath.Abs("testdata/counting_holder.go")
-	check(t, err)
-	binary := filepath.Join(t.TempDir(), "holder")
-	build(t, source, "go", "build", "-o", binary, file)
-	return binary
 }
 
 // upgrade is a cluster under load.
@@ -74,7 +60,7 @@ type upgrade struct {
 	*deployment
 	loads      []*jobLoad
 	store      *counterStore
-	contenders map[string]*clientProcess
+	contenders map[string]*worker
 	// leaseHold holds one lock from the start to the end.
 	leaseHold *clientProcess
 }
@@ -84,9 +70,10 @@ func startUpgrade(t *testing.T, binary string) *upgrade {
 	u := &upgrade{
 		deployment: &deployment{world: w, t: t, hosts: hosts(t.TempDir()), scheme: "http://"},
 		store:      startCounterStore(t),
-		contenders: make(map[string]*clientProcess),
+		contenders: make(map[string]*worker),
 	}
 	u.useAddresses(w.cluster.Addrs(), nil)
+	u.startLeaseHold(binary)
 	return u
 }
 
@@ -103,14 +90,11 @@ func (u *upgrade) restartNodes(phase string, format uint32, binary string, flags
 		}
 		check(t, n.Stop())
 		n.Use(binary, flags...)
-		began := time.Now()
 		check(t, n.Start())
 		if err := n.AwaitReady(t.Context()); err != nil {
 			log, _ := os.ReadFile(n.LogPath()) // only adds to the error
 			t.Fatalf("the %s has failed: %v\n%s", phase, err, log)
 		}
-		t.Logf("%s: %s was ready after %v", phase, n.ID, time.Since(began).Round(time.Millisecond))
-		time.Sleep(*upgradePause)
 		u.awaitProgress(fmt.Sprintf("the %s of %s", phase, n.ID))
 	}
 	u.awaitFormat(format)
@@ -163,8 +147,10 @@ func (u *upgrade) awaitProgress(event string) {
 	nodetest.Eventually(u.t, "every contender has held the lock after "+event, func() error {
 		now := u.store.state()
 		for name, p := range u.contenders {
-			if p.hasExited() {
-				u.t.Fatalf("%s has exited after %s: %v", name, event, p.exitErr)
+			select {
+			case <-p.exited:
+				u.t.Fatalf("%s has exited after %s: %v", name, event, p.ProcessState)
+			default:
 			}
 			if now.accepted[name] < before.accepted[name]+2 {
 				return fmt.Errorf("%s has not", name)
@@ -174,8 +160,8 @@ func (u *upgrade) awaitProgress(event string) {
 	})
 }
 
-func (u *upgrade) startContender(name, binary string) {
-	u.contenders[name] = u.startProcess([]string{binary, u.store.url + "/" + name}, "SCENARIO_CALL=")
+func (u *upgrade) startContender(name string, command workerCommand) {
+	u.contenders[name] = u.startWorker(u.t, command, name, "SCENARIO_URL="+u.store.url+"/"+name)
 }
 
 // startLeaseHold holds a lock until the standard input is closed. The short TTL makes renewals frequent.
@@ -192,13 +178,12 @@ func (u *upgrade) finishLocks() {
 	if _, err := u.leaseHold.awaitExit(t.Context()); err != nil {
 		t.Errorf("lease hold has not kept its lock: %v", err)
 	}
-	final := u.store.state()
-	accepted := 0
-	for _, count := range final.accepted {
-		accepted += count
+	for _, p := range u.contenders {
+		p.kill()
 	}
-	if final.value != accepted || len(final.rejected) > 0 {
-		t.Errorf("the counter is %d after %d accepted increments; rejected: %v", final.value, accepted, final.rejected)
+	// A write is rejected if a rival has got the lock too early, or if the tokens have not grown.
+	if rejected := u.store.state().rejected; len(rejected) > 0 {
+		t.Errorf("the store has rejected writes: %v", rejected)
 	}
-	t.Logf("%d turns at the lock: %v", accepted, final.accepted)
+	u.store.checkExact()
 }
