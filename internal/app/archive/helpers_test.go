@@ -75,7 +75,7 @@ func (s *site) dial() {
 	s.must(err)
 	s.Cleanup(func() { c.Close() })
 	s.cluster = c
-	nodetest.Eventually(s.T, "the cluster has format 3", func() error { return c.DropArchive(s.Context(), "none") })
+	nodetest.Eventually(s.T, "the cluster accepts writes", func() error { return c.DropArchive(s.Context(), "none") })
 }
 
 // backUpNode returns a function that rolls the node back to its present state.

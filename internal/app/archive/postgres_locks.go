@@ -23,7 +23,8 @@ const (
 )
 
 // These are keys of advisory locks in SQL. Every transaction of an archiver shares archiverMark, which
-// tells it from other sessions.
+// tells it from other sessions. Its application_name would not: users share URLs, and PgBouncer passes a
+// name on to the next client that has none.
 const (
 	schemaLock   = `hashtext('holdfast archive')`
 	archiverMark = `hashtext('holdfast archiver')`
@@ -32,10 +33,6 @@ const (
 // blockersQuery lists the sessions that have a lock on the archive in schema $1, writers first and then
 // by age. It says of each whether it is an archiver that has stalled for $2 milliseconds while migrating,
 // or, given $3, in any transaction.
-//
-// An archiver of 0.3.0 has no mark, and its application_name proves little: users share URLs, and
-// PgBouncer passes a name on to the next client that has none. So it must also have updated the cursor,
-// and be inside a statement. Between statements, its own timeout ends it.
 const blockersQuery = `WITH locks AS (
 	SELECT pid, mode, CASE WHEN locktype = 'advisory' AND objsubid = 1 THEN classid::bigint << 32 | objid::bigint END AS key,
 		(SELECT relname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace WHERE pg_class.oid = relation
@@ -43,14 +40,13 @@ const blockersQuery = `WITH locks AS (
 	FROM pg_locks WHERE granted AND pid <> pg_backend_pid() AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
 ), holders AS (
 	SELECT pid, bool_or(name IS NOT NULL) AS reads, bool_or(name IS NOT NULL AND mode <> 'AccessShareLock') AS writes,
-		bool_or(name = 'archive_state' AND mode = 'RowExclusiveLock') AS moves_cursor,
 		bool_or(key = ` + schemaLock + `) IS TRUE AS migrates, bool_or(key = ` + archiverMark + `) AS marked
 	FROM locks GROUP BY pid
 )
 SELECT pid, format('session %s (role %s, application "%s", %s%s)', pid, usename, application_name, coalesce(state, 'state not visible'),
 		CASE WHEN NOT (writes OR migrates) THEN ', only reading' END) AS description,
 	(wait_event_type = 'Client' AND state_change < clock_timestamp() - $2::bigint * interval '1 ms'
-		AND (migrates OR $3 AND (reads AND marked OR moves_cursor AND state = 'active' AND application_name = current_setting('application_name')))) IS TRUE AS stalled
+		AND (migrates OR $3 AND reads AND marked)) IS TRUE AS stalled
 FROM holders JOIN pg_stat_activity USING (pid) WHERE reads OR migrates
 ORDER BY stalled DESC, writes OR migrates DESC, xact_start LIMIT 3`
 

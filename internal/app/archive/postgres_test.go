@@ -204,11 +204,7 @@ func testDeadHolder(admin *site) {
 	s.at(s.url+"&application_name=elsewhere").stall(forWrite, lockCursor)
 	s.finish("a")
 	s.eventuallyCatchUp(a)
-
-	s.at(s.url).stall(forLookup, lockCursor) // 0.3.0
-	s.finish("b")
-	s.eventuallyCatchUp(a)
-	s.wantJobs("a b")
+	s.wantJobs("a")
 	s.wantProblem(a, "")
 }
 
@@ -230,7 +226,8 @@ func testOtherBlocker(s *site) {
 	}
 	wantSpared(s.at(s.url+"&application_name=psql").stall(forLookup, lockCursor))
 
-	// These two have the archiver's application_name.
+	// These have the archiver's application_name.
+	wantSpared(s.at(s.url).stall(forLookup, lockCursor))
 	wantSpared(s.at(s.url).stall(forLookup, `UPDATE jobs SET input = NULL; LOCK jobs IN SHARE MODE`))
 	idle, err := s.at(s.url).db.db.BeginTx(s.Context(), nil)
 	s.must(err)

@@ -70,7 +70,7 @@ func TestUsage(t *testing.T) {
 		s.want(`SELECT name || ':' || (payload->'usage'->>'tokens') FROM steps JOIN events USING (job_id, generation, revision, finished_at, sequence)
 			WHERE job_id = 'agent' ORDER BY generation, sequence`, "plan:1 plan:1 draft:100 draft:1000")
 		s.want(`SELECT count(*) FROM jobs WHERE job_id = 'before' AND details IS NULL`, "1")
-		// Archivers of 0.3.0 stop at any other version.
+		// The previous release's archivers stop at any other version.
 		s.want(`SELECT schema_version FROM archive_state`, "1")
 
 		title := "Cost by kind in SQLite"
