@@ -148,7 +148,7 @@ func decideBatch(records Records, logs []operationLog, registers map[string]bool
 			return fsm.Command{}, refusedAt(i, err)
 		}
 		if body, ok := c.Body.(*fsm.RegisterProcess); ok && i > 0 {
-			prepareSpawn(records, commands[i-1], body)
+			prepareSpawn(commands[i-1], body)
 		}
 		if len(registers) < len(logs) { // registrations do not depend on each other
 			seen.add(&c)

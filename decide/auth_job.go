@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps restricted tokens out of journals and schedules that are not theirs. The leader
-// decides, because the state machine must still apply what released versions have accepted. Spec A27.
+// decides, because the state machine must still apply the entries of old logs. Spec A27.
 
 // checkEntry rejects an event that the caller may not add to a journal.
 func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent) error {
@@ -28,7 +28,7 @@ func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent)
 	if onlySignals && journal.WorkersOnly(event) {
 		return denied(caller, fields, "write the journal of `%s`: send a signal or an answer instead", body.ProcessID)
 	}
-	// Released workers trust the journal, and may hold a token for more kinds.
+	// Workers trust the journal, and may hold a token for more kinds.
 	id, mustExist := journal.NamedJob(event)
 	if id == "" {
 		return nil

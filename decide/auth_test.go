@@ -8,40 +8,37 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestCreateToken_RolesAndFormats(t *testing.T) {
-	older, _ := newRegistryOfFormat(t, 3)
-	current, _ := newRegistryOfFormat(t, 4)
-	const unsupported, invalid = registry.CodeUnsupported, registry.CodeInvalidArgument
+func TestCreateToken_RolesAndKinds(t *testing.T) {
+	r, _ := newTestRegistry(t)
+	const invalid = registry.CodeInvalidArgument
 	mail := []string{"mail"}
 	for _, test := range []struct {
 		role            registry.Role
 		kinds, prefixes []string
-		older, current  registry.Code
+		want            registry.Code
 	}{
-		{registry.RoleApp, mail, nil, 0, 0},
-		{registry.RoleObserver, nil, nil, 0, 0},
-		{registry.RoleObserver, mail, nil, unsupported, 0},
-		{registry.RoleApp, nil, mail, unsupported, 0},
-		{registry.RoleSubmitter, nil, nil, unsupported, 0},
-		{registry.RoleMonitor, nil, nil, unsupported, 0},
-		{registry.RoleArchiver, nil, nil, unsupported, 0},
-		{registry.RoleBackup, nil, nil, unsupported, 0},
-		{registry.RoleBackup, mail, nil, invalid, invalid},
-		{registry.RoleOperator, nil, mail, invalid, invalid},
-		{registry.RoleApp, nil, []string{""}, invalid, invalid},
-		{registry.RoleApp, nil, slices.Repeat(mail, registry.MaxClaimKinds+1), registry.CodeTooLarge, registry.CodeTooLarge},
+		{registry.RoleApp, mail, nil, 0},
+		{registry.RoleObserver, nil, nil, 0},
+		{registry.RoleObserver, mail, nil, 0},
+		{registry.RoleApp, nil, mail, 0},
+		{registry.RoleSubmitter, nil, nil, 0},
+		{registry.RoleMonitor, nil, nil, 0},
+		{registry.RoleArchiver, nil, nil, 0},
+		{registry.RoleBackup, nil, nil, 0},
+		{registry.RoleBackup, mail, nil, invalid},
+		{registry.RoleOperator, nil, mail, invalid},
+		{registry.RoleApp, nil, []string{""}, invalid},
+		{registry.RoleApp, nil, slices.Repeat(mail, registry.MaxClaimKinds+1), registry.CodeTooLarge},
 	} {
 		request := registry.TokenRequest{Name: "t", Role: test.role, Kinds: test.kinds, KindPrefixes: test.prefixes, TTLMs: 60_000}
-		for r, want := range map[*Registry]registry.Code{older: test.older, current: test.current} {
-			if _, _, err := r.CreateToken(t.Context(), request); registry.CodeOf(err) != want {
-				t.Errorf("%+v: %v, want %v", request, err, want)
-			}
+		if _, _, err := r.CreateToken(t.Context(), request); registry.CodeOf(err) != test.want {
+			t.Errorf("%+v: %v, want %v", request, err, test.want)
 		}
 	}
 }
 
 func TestCreateToken_SessionStaysWithinItsCreator(t *testing.T) {
-	r, _ := newRegistryOfFormat(t, 4)
+	r, _ := newTestRegistry(t)
 	creator := &registry.Caller{Name: "shop", Role: registry.RoleApp, Kinds: []string{"mail"}, KindPrefixes: []string{"shop."}}
 	ctx := registry.WithOptions(t.Context(), registry.CallOptions{Caller: creator})
 	for _, test := range []struct {

@@ -29,7 +29,7 @@ func sessionHeader(stamp registry.SessionStamp) (*fsm.SessionHeader, error) {
 }
 
 // reusedRequestID is the error for a call whose cached response belongs to another call. The state
-// machine detects that itself, except for writes that were proposed before format 3.
+// machine detects that itself, unless the response was cached before format 3.
 func reusedRequestID(ctx context.Context) error {
 	sequence := registry.OptionsFrom(ctx).Session.Sequence
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "session.sequence", Value: &sequence},

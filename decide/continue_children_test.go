@@ -21,10 +21,10 @@ type family struct {
 	log *testLog
 }
 
-func newFamily(t *testing.T, format fsm.RaiseFormat) family {
-	log := &testLog{machine: fsm.NewMachine(), stamp: 10_000}
-	log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
-	log.apply(t, fsm.Command{Body: &format})
+func newFamily(t *testing.T) family { return newFamilyOfFormat(t, fsm.NewestFormat) }
+
+func newFamilyOfFormat(t *testing.T, format uint32) family {
+	log := newLogOfFormat(t, format)
 	return family{t, NewRegistry(log, registry.TierDurable, rand.Reader), log}
 }
 
@@ -56,7 +56,7 @@ func (f family) record(id string, entry journal.Entry) {
 	f.must(f.AppendEvent(f.Context(), id, request, nil))
 }
 
-// await records a child's failure as the released AwaitChild does.
+// await records a child's failure as AwaitChild does.
 func (f family) await(id, child string) {
 	f.record(id, journal.Entry{Kind: journal.KindCounted, Name: rules.AwaitStep + child, N: 1, Value: registry.JSON(`{"type":"cancelled","message":""}`)})
 }
@@ -85,9 +85,9 @@ func (f family) bulkOf(filter registry.ProcessListFilter, want string) {
 }
 
 func TestAFallbackChildIsRecognizedInEveryFormat(t *testing.T) {
-	for _, format := range []fsm.RaiseFormat{{Format: 2}, {Format: 3}} {
+	for _, format := range []uint32{2, fsm.NewestFormat} {
 		for _, laterMs := range []uint64{0, 1} {
-			f := newFamily(t, format)
+			f := newFamilyOfFormat(t, format)
 			f.add("order", "order", "", nil)
 			f.add("card", "card", "order", nil)
 			f.fail("card")
@@ -98,13 +98,14 @@ func TestAFallbackChildIsRecognizedInEveryFormat(t *testing.T) {
 			if laterMs > 0 { // a new revision must not hide the order of events
 				f.must(f.SetExternalRef(t.Context(), "card", registry.ProcessExternalRef{Backend: "bank", ID: "1"}, nil))
 			}
+			f.log.raiseFormat(t)
 			f.bulk("card", "0 [{handled 1}]")
 		}
 	}
 }
 
 func TestASiblingThatWasContinuedIsNoFallback(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 2})
+	f := newFamilyOfFormat(t, 2)
 	f.add("order", "order", "", nil)
 	for _, id := range []string{"a", "b"} {
 		f.add(id, "card", "order", nil)
@@ -113,6 +114,7 @@ func TestASiblingThatWasContinuedIsNoFallback(t *testing.T) {
 	f.await("order", "b")
 	f.await("order", "a")
 	f.fail("order")
+	f.log.raiseFormat(t)
 	f.log.stamp++
 	f.must(f.ContinueProcess(t.Context(), "b", registry.Continuation{}))
 	if preview, err := f.PreviewContinue(t.Context(), "order", registry.Continuation{}); fmt.Sprint(preview.ChildIDs) != "[a]" {
@@ -120,18 +122,16 @@ func TestASiblingThatWasContinuedIsNoFallback(t *testing.T) {
 	}
 }
 
-func TestBeforeFormat3ABulkSkipsAChildThatItsParentMayBeReading(t *testing.T) {
-	for format, want := range map[fsm.RaiseFormat]string{{Format: 2}: "0 [{needs_format 1}]", {Format: 3}: "1 []"} {
-		f := newFamily(t, format)
-		f.add("order", "order", "", nil)
-		f.add("card", "card", "order", nil)
-		f.fail("card")
-		f.bulk("card", want)
-	}
+func TestABulkContinuesAChildThatItsRunningParentHasNotRead(t *testing.T) {
+	f := newFamily(t)
+	f.add("order", "order", "", nil)
+	f.add("card", "card", "order", nil)
+	f.fail("card")
+	f.bulk("card", "1 []")
 }
 
 func TestABulkContinuesAChildThatIsQueuedBehindItsParent(t *testing.T) {
-	f, key := newFamily(t, fsm.RaiseFormat{Format: 3}), &registry.SerialKey{Key: "k"}
+	f, key := newFamily(t), &registry.SerialKey{Key: "k"}
 	f.addSerial("a", "turn", "", nil, key)
 	f.addSerial("b", "turn", "", nil, key)
 	f.addSerial("child", "turn", "a", &registry.ParentLink{Detached: true}, key)
@@ -147,13 +147,14 @@ func TestABulkContinuesAChildThatIsQueuedBehindItsParent(t *testing.T) {
 }
 
 func TestRetentionKeepsAFailedParentForAChildWithoutAMark(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 2})
+	f := newFamilyOfFormat(t, 2)
 	f.add("order", "order", "", nil)
 	f.add("card", "card", "order", nil)
 	f.fail("card")
 	f.await("order", "card")
 	f.record("order", journal.Entry{Kind: journal.KindCounted, Name: "invoice", N: 1, Value: registry.JSON("1")})
 	f.fail("order")
+	f.log.raiseFormat(t)
 	f.must(nil, f.SetRetention(t.Context(), registry.RetentionRule{Kind: "order", FailedMs: 60_000}))
 	f.must(nil, f.SetRetention(t.Context(), registry.RetentionRule{Kind: "card", FailedMs: 120_000}))
 	for _, want := range []uint64{0, 2} {
@@ -182,7 +183,7 @@ func (f family) spawnMany(parent string, children int) {
 
 func TestAnInterruptedContinueOfALargeTreeCanBeRepeated(t *testing.T) {
 	const children = 2 * maxStepProcesses
-	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f := newFamily(t)
 	f.spawnMany("order", children)
 	f.log.between = func() { f.log.fail = registry.ErrNoLeader }
 	if _, err := f.ContinueProcess(t.Context(), "order", registry.Continuation{}); !errors.Is(err, registry.ErrOutcomeUnknown) {
@@ -196,7 +197,7 @@ func TestAnInterruptedContinueOfALargeTreeCanBeRepeated(t *testing.T) {
 }
 
 func TestAPartlyContinuedTreeIsPlannedOneCommandAtATime(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f := newFamily(t)
 	f.spawnMany("order", maxStepProcesses+10)
 	plan := f.newPlan(t.Context(), f.log.machine.Read, registry.Continuation{})
 	plan.leavesOut = func(child *fsm.Life) bool { return child.ID == "child-0" }
@@ -206,7 +207,7 @@ func TestAPartlyContinuedTreeIsPlannedOneCommandAtATime(t *testing.T) {
 }
 
 func TestABulkDoesNotContinueAChildWhoseParentFinishesMeanwhile(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.add("card", "card", "order", new(registry.ParentLink))
 	f.fail("card")
@@ -220,7 +221,7 @@ func TestABulkDoesNotContinueAChildWhoseParentFinishesMeanwhile(t *testing.T) {
 }
 
 func TestContinue_ACompensatingChildWhoseParentWasDeleted(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.add("payment", "payment", "order", new(registry.ParentLink))
 	f.fail("order")
@@ -239,7 +240,7 @@ func TestContinue_ACompensatingChildWhoseParentWasDeleted(t *testing.T) {
 }
 
 func TestContinue_LeavesAForgedChildAlone(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f := newFamily(t)
 	f.add("parent", "p", "", nil)
 	f.add("stranger", "s", "", nil)
 	f.fail("stranger")
@@ -295,7 +296,7 @@ func TestContinue_AChildOfAParentThatStartedOver(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFamily(t, fsm.RaiseFormat{Format: 3})
+			f := newFamily(t)
 			f.add("order", "order", "", nil)
 			f.spawn("order", "ship", "child", c.link)
 			f.spawn("child", "pack", "grandchild", registry.ParentLink{})
@@ -317,7 +318,7 @@ func TestContinue_AChildOfAParentThatStartedOver(t *testing.T) {
 }
 
 func TestRestart_WarnsOfARepairedChild(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.spawn("order", "ship", "child", registry.ParentLink{})
 	f.fail("child")
@@ -331,7 +332,7 @@ func TestRestart_WarnsOfARepairedChild(t *testing.T) {
 }
 
 func TestContinue_WaitsWhileOthersPlan(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.fail("order")
 	for range maxRepairs {

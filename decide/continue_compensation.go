@@ -12,7 +12,7 @@ import (
 
 // checkResumed looks for a child that would be continued with its parent although it may be a compensation,
 // or may have been undone by one. Unlike a step, it would run whether or not the replay asks for it. A job
-// without a version gets a warning instead, because 0.3.0 has continued it. Spec 9.6.
+// without a version gets a warning instead. Spec 9.6.
 func (p *plan) checkResumed(life *fsm.Life, j *journal.Plan, how registry.Continuation) (warning string, _ *lifeRefusal) {
 	if u := j.Tolerated; u != nil {
 		warning = fmt.Sprintf("a continue has discarded failed steps that began after %q had failed: check that they undid or replaced nothing: %q", u.Failure, u.Later)

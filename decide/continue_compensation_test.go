@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -34,7 +33,7 @@ func (f family) failMany(prefix string, children, withResults int) {
 }
 
 func TestContinue_WarnsOfAChildInAnEarlierCommand(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.failMany("child-", maxStepProcesses+1, 1)
 	record, err := f.ContinueProcess(t.Context(), "order", registry.Continuation{From: "item-0"})

@@ -138,7 +138,7 @@ func TestRepair_OfAReplacedChild(t *testing.T) {
 	} {
 		for round, prefix := range []string{"first round/", "second round/"} {
 			t.Run(prefix+name, func(t *testing.T) {
-				f := newFamily(t, fsm.RaiseFormat{Format: 4})
+				f := newFamily(t)
 				f.add("order", "order", "", nil)
 				for range round {
 					f.continueAsNew("order")
@@ -162,7 +162,7 @@ func TestRepair_OfAReplacedChild(t *testing.T) {
 }
 
 func TestRepair_OfAChildThatWasReplacedWhileItRan(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.spawn("order", "ship", "child", detached)
 	f.fail("order")
@@ -176,7 +176,7 @@ func TestRepair_OfAChildThatWasReplacedWhileItRan(t *testing.T) {
 
 func TestContinue_AnOriginalWhoseCopyHasFailed(t *testing.T) {
 	for _, shipped := range []bool{true, false} {
-		f := newFamily(t, fsm.RaiseFormat{Format: 4})
+		f := newFamily(t)
 		f.add("order", "order", "", nil)
 		f.spawn("order", "ship", "child", registry.ParentLink{})
 		f.fail("order")
@@ -217,7 +217,7 @@ func TestRepair_OfACompensation(t *testing.T) {
 		"its spawn is kept":           {how: registry.Continuation{From: journal.FromEnd}, cleanup: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFamily(t, fsm.RaiseFormat{Format: 4})
+			f := newFamily(t)
 			f.add("order", "order", "", nil)
 			f.record("order", journal.Entry{Kind: journal.KindResult, Path: "charge", Value: registry.JSON("1")})
 			f.record("order", journal.Entry{Kind: journal.KindFailure, Path: "ship", Error: &journal.Error{Code: "down"}})
@@ -238,7 +238,7 @@ func TestRepair_OfACompensation(t *testing.T) {
 }
 
 func TestRetry_OfAChildWhoseParentHasCompleted(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.spawn("order", "ship", "child", registry.ParentLink{})
 	f.fail("child")

@@ -10,7 +10,7 @@ import (
 )
 
 const newStartTimeWarning = "The workflow gets a new start time, so finished steps run again if that is in their names, " +
-	"and stall the job if it is an argument. With storage format 6, --rerun keeps the time."
+	"and stall the job if it is an argument. --rerun keeps the time."
 
 // rerunRefusal explains the [journal.RerunProblem] of a plan.
 func rerunRefusal(j *journal.Plan) *lifeRefusal {

@@ -7,9 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -23,6 +21,12 @@ func failureAt(path journal.Path, child string) journal.Entry {
 
 // failWorkflow adds a workflow that gets these outcomes, and then fails without a verdict.
 func (f family) failWorkflow(id string, outcomes ...journal.Entry) {
+	f.Helper()
+	f.runWorkflow(id, outcomes...)
+	f.fail(id)
+}
+
+func (f family) runWorkflow(id string, outcomes ...journal.Entry) {
 	f.Helper()
 	f.add(id, "flow", "", nil)
 	claimed, err := f.ClaimNext(f.Context(), registry.ClaimNextRequest{
@@ -41,11 +45,10 @@ func (f family) failWorkflow(id string, outcomes ...journal.Entry) {
 		f.record(id, journal.Entry{Kind: journal.KindTurns, WorkflowFields: turns})
 	}
 	f.must(nil, f.CompleteProcessLease(f.Context(), registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: claimed[0].Lease.LeaseToken}))
-	f.fail(id)
 }
 
 func TestRerun_Rejections(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
+	f := newFamily(t)
 	f.add("plain", "plain", "", nil)
 	f.fail("plain")
 	f.failWorkflow("flow", journal.Entry{Kind: journal.KindResult, Path: "pay 1", Value: registry.JSON("1")},
@@ -81,7 +84,7 @@ func TestRerun_Rejections(t *testing.T) {
 }
 
 func TestPreviewContinue_NewKeysWithoutEntries(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+	f := newFamily(t)
 	f.failWorkflow("flow")
 	for _, how := range []registry.Continuation{{}, {From: journal.FromEnd}, {Restart: true}} {
 		preview, err := f.PreviewContinue(t.Context(), "flow", how)
@@ -93,7 +96,7 @@ func TestPreviewContinue_NewKeysWithoutEntries(t *testing.T) {
 }
 
 func TestRerun_ContinuesOnlyNamedChildren(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
+	f := newFamily(t)
 	f.failWorkflow("flow", failureAt("pay 1", "a"), failureAt("card", "b"), failureAt("pay 2", "c"))
 	preview, err := f.PreviewContinue(t.Context(), "flow", rerunOf("pay *"))
 	f.must(nil, err)
@@ -103,7 +106,7 @@ func TestRerun_ContinuesOnlyNamedChildren(t *testing.T) {
 }
 
 func TestRerun_InBulk(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 6})
+	f := newFamily(t)
 	f.failWorkflow("a", failureAt("pay 1", ""), failureAt("card", ""))
 	f.failWorkflow("b", failureAt("card", ""))
 	bulk, err := f.StartBulk(t.Context(), registry.BulkSpec{
@@ -123,18 +126,8 @@ func TestRerun_InBulk(t *testing.T) {
 	}
 }
 
-func TestPreviewBulk_RerunNeedsItsFormat(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: rules.RerunFormat - 1})
-	_, err := f.PreviewBulk(t.Context(), registry.BulkSpec{
-		Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "flow"}, Rerun: rerunOf("pay").Rerun,
-	})
-	if registry.CodeOf(err) != registry.CodeUnsupported {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: rules.WorkflowFormat})
+	f := newFamily(t)
 	outcomes := []journal.Entry{failureAt("pay", ""), {Kind: journal.KindResult, Path: "book", Value: registry.JSON("1")}}
 	outcomes = append(outcomes, journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")})
 	f.failWorkflow("flow", outcomes...)
@@ -150,17 +143,32 @@ func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
 	f.must(f.ContinueProcess(t.Context(), "flow", how))
 }
 
-func TestRerun_KeepsTheStartTimeOrWarns(t *testing.T) {
-	for format, want := range map[uint32]uint64{rules.WorkflowFormat: 0, rules.RerunFormat: 7} {
-		f := newFamily(t, fsm.RaiseFormat{Format: format})
-		f.failWorkflow("flow", failureAt("pay", "child"), journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")})
-		preview, err := f.PreviewContinue(t.Context(), "flow", rerunOf("pay"))
-		f.must(nil, err)
-		record, err := f.ContinueProcess(t.Context(), "flow", rerunOf("pay"))
-		f.must(nil, err)
-		warns := slices.Contains(preview.Plan.Warnings, newStartTimeWarning)
-		if got := record.PastLives[0].WorkflowStartedMs; got != want || warns != (want == 0) {
-			t.Errorf("format %d: got the start time %d, with %q", format, got, preview.Plan.Warnings)
-		}
+// wantStartTime continues the workflow "flow". A start time of 0 is not kept, and needs a warning.
+func (f family) wantStartTime(how registry.Continuation, want uint64) {
+	f.Helper()
+	preview, err := f.PreviewContinue(f.Context(), "flow", how)
+	f.must(nil, err)
+	record, err := f.ContinueProcess(f.Context(), "flow", how)
+	f.must(nil, err)
+	warns := slices.Contains(preview.Plan.Warnings, newStartTimeWarning)
+	if got := record.PastLives[0].WorkflowStartedMs; got != want || warns != (want == 0) {
+		f.Errorf("got the start time %d, with %q", got, preview.Plan.Warnings)
 	}
+}
+
+var mailResult = journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")}
+
+func TestRerun_KeepsTheStartTime(t *testing.T) {
+	f := newFamily(t)
+	f.failWorkflow("flow", failureAt("pay", "child"), mailResult)
+	f.wantStartTime(rerunOf("pay"), 7)
+}
+
+func TestContinue_WarnsOfANewStartTime(t *testing.T) {
+	f := newFamily(t)
+	f.runWorkflow("flow", failureAt("pay", ""), mailResult)
+	output := registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExternal, Code: "down"}
+	journal.AddVerdict(&output, []uint64{1}, "")
+	f.must(f.CompleteProcess(t.Context(), "flow", output, nil))
+	f.wantStartTime(registry.Continuation{From: journal.FromEnd}, 0)
 }

@@ -50,12 +50,13 @@ func TestContinue_WhileATwinDoesTheWork(t *testing.T) {
 			f.wantContinue("new", "", "`old` has taken its place")
 		},
 	} {
-		for prefix, format := range map[string]fsm.RaiseFormat{"marked/": {Format: 4}, "unmarked/": {Format: 3}} {
+		for prefix, format := range map[string]uint32{"marked/": fsm.NewestFormat, "unmarked/": 3} {
 			t.Run(prefix+name, func(t *testing.T) {
-				f := newFamily(t, format)
+				f := newFamilyOfFormat(t, format)
 				f.add("order", "order", "", nil)
 				f.failThrough("order", "old", detached)
 				f.failThrough(f.copyOrder(), "new", detached)
+				f.log.raiseFormat(t)
 				repair(f)
 			})
 		}
@@ -63,7 +64,7 @@ func TestContinue_WhileATwinDoesTheWork(t *testing.T) {
 }
 
 func TestContinue_AChildThatRepeatsItsTwin(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.ship("order")
 	f.fail("order")
@@ -72,14 +73,14 @@ func TestContinue_AChildThatRepeatsItsTwin(t *testing.T) {
 }
 
 func TestRepair_OfAGrandchildFromFormat3(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f := newFamilyOfFormat(t, 3)
 	f.add("order", "order", "", nil)
 	f.spawn("order", "pack", "first", registry.ParentLink{})
 	f.spawn("first", "ship", "old", detached)
 	f.fail("old")
 	f.succeed("first")
 	f.fail("order")
-	f.log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: 4}})
+	f.log.raiseFormat(t)
 	f.restart("order")
 	f.spawn("order", "pack", "second", registry.ParentLink{})
 	f.ship("second")
@@ -90,7 +91,7 @@ func TestRepair_OfAGrandchildFromFormat3(t *testing.T) {
 }
 
 func TestContinue_WhileADetachedCompensationRuns(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.record("order", journal.Entry{Kind: journal.KindResult, Path: "charge", Value: registry.JSON("1")})
 	f.record("order", journal.Entry{Kind: journal.KindFailure, Path: "ship", Error: &journal.Error{Code: "down"}})
@@ -103,7 +104,7 @@ func TestContinue_WhileADetachedCompensationRuns(t *testing.T) {
 }
 
 func TestRetry_OfAParentWithARepairedChild(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.failThrough("order", "child", registry.ParentLink{})
 	f.wantContinue("child", "", "")
@@ -124,7 +125,7 @@ func TestRetry_OfAParentWithARepairedChild(t *testing.T) {
 }
 
 func TestRetry_OfAJobWithARepairedGrandchild(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.spawn("order", "pack", "child", registry.ParentLink{})
 	f.failThrough("child", "grandchild", registry.ParentLink{})
@@ -148,7 +149,7 @@ func TestRetry_OfAJobWithARepairedGrandchild(t *testing.T) {
 }
 
 func TestRetry_WhileDescendantsAreStillStopping(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.spawn("order", "pack", "child", registry.ParentLink{})
 	f.spawn("child", "ship", "grandchild", registry.ParentLink{})
@@ -158,7 +159,7 @@ func TestRetry_WhileDescendantsAreStillStopping(t *testing.T) {
 }
 
 func TestRestart_WarnsOfAChildThatACopyHasRepaired(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.failThrough("order", "child", detached)
 	f.add("child-retry-1", "card", "child", nil)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/testkit/formattest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -28,11 +29,19 @@ type testLog struct {
 	fail error
 }
 
-func newTestLog(t testing.TB) *testLog {
+func newTestLog(t testing.TB) *testLog { return newLogOfFormat(t, fsm.NewestFormat) }
+
+// newLogOfFormat returns a log that stores only what a format has. A test writes old rows with it, and
+// then calls raiseFormat, as a leader does before it serves.
+func newLogOfFormat(t testing.TB, format uint32) *testLog {
 	l := &testLog{machine: fsm.NewMachine(), stamp: 10_000}
 	l.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
-	l.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: fsm.NewestFormat}})
+	l.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: format}})
 	return l
+}
+
+func (l *testLog) raiseFormat(t testing.TB) {
+	l.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: fsm.NewestFormat}})
 }
 
 func (l *testLog) apply(t testing.TB, c fsm.Command) fsm.Result {
@@ -57,11 +66,20 @@ func (l *testLog) commit(c fsm.Command) (fsm.Result, error) {
 	return result.Results[0], nil
 }
 
+// decided returns the command of a decision, as a leader at the log's format would propose it.
+func (l *testLog) decided(decide Decision) (fsm.Command, error) {
+	c, err := decide(l.machine)
+	if err != nil {
+		return c, err
+	}
+	return formattest.Downgrade(l.machine, c)
+}
+
 func (l *testLog) Propose(_ context.Context, decide Decision) (fsm.Result, error) {
 	if l.fail != nil {
 		return fsm.Result{}, l.fail
 	}
-	c, err := decide(l.machine)
+	c, err := l.decided(decide)
 	if err != nil {
 		return fsm.Result{}, err
 	}

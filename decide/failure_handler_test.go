@@ -22,7 +22,7 @@ import (
 type handlerScene struct{ family }
 
 func newHandlerScene(t *testing.T) handlerScene {
-	return handlerScene{newFamily(t, fsm.RaiseFormat{Format: 5})}
+	return handlerScene{newFamily(t)}
 }
 
 var (
@@ -446,11 +446,10 @@ func TestOnFailure_NeedsTheKindOnEveryPath(t *testing.T) {
 	s.equal("the job without its handler", slices.IndexFunc([]string{"v", "child", "similar", "keyed", "row"}, lacks), -1)
 }
 
-func TestOnFailure_RejectedInFormat4(t *testing.T) {
-	s := handlerScene{newFamily(t, fsm.RaiseFormat{Format: 4})}
-	s.submitEverywhere(t.Context(), registry.CodeUnsupported)
+// While an upgrade is held, the format may lack an option. Format 4 stands for such a format.
+func TestOutbox_OptionOfALaterFormatBlocksNoOtherRow(t *testing.T) {
+	s := handlerScene{newFamilyOfFormat(t, 4)}
 	s.relay().deliver("Unsupported accepted", registry.OutboxRow{Job: new(video("row"))}, submitOf("next", "video"))
-	s.equal("a cancel", registry.CodeOf(s.CancelFailureHandler(t.Context(), "plain")), registry.CodeUnsupported)
 }
 
 func TestOnFailure_Validation(t *testing.T) {

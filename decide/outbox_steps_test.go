@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -85,7 +84,7 @@ func TestNeededSteps_FollowsTheJob(t *testing.T) {
 	} {
 		for _, path := range []journal.Path{"debit", "order/debit", "a%2Fb"} {
 			t.Run(name+"/"+string(path), func(t *testing.T) {
-				f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+				f := newFamily(t)
 				f.add("job", "pay", "", nil)
 				step := f.storedStep("job", path)
 				test.happen(f, path)
@@ -100,7 +99,7 @@ func TestNeededSteps_FollowsTheJob(t *testing.T) {
 
 func TestNeededSteps_NameWithASlashIsNoScope(t *testing.T) {
 	for _, paths := range [][2]journal.Path{{"a/b", "a%2Fb"}, {"a%2Fb", "a/b"}} {
-		f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+		f := newFamily(t)
 		f.add("job", "pay", "", nil)
 		f.record("job", resultOf(paths[0]))
 		f.wantNeeded(string(paths[1]), true, f.storedStep("job", paths[1]))
@@ -108,7 +107,7 @@ func TestNeededSteps_NameWithASlashIsNoScope(t *testing.T) {
 }
 
 func TestNeededSteps_KeyWithTheNumberOfAQuestion(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+	f := newFamily(t)
 	f.add("job", "pay", "", nil)
 	step := f.storedStep("job", "ok/send/mail\n4711")
 	f.wantNeeded("without a result", true, step)
@@ -117,7 +116,7 @@ func TestNeededSteps_KeyWithTheNumberOfAQuestion(t *testing.T) {
 }
 
 func TestNeededSteps_ChildWithDerivedKeys(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+	f := newFamily(t)
 	f.add("parent", "order", "", nil)
 	f.add("child", "pay", "parent", &registry.ParentLink{KeyID: "pay"})
 	step, own := f.storedStep("child", "debit"), f.storedStep("child", "debit")

@@ -24,7 +24,7 @@ type testRelay struct {
 }
 
 func newTestRelay(t *testing.T) *testRelay {
-	r := &testRelay{family: newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat}), ctx: t.Context()}
+	r := &testRelay{family: newFamily(t), ctx: t.Context()}
 	lease, err := r.AcquireOutbox(r.ctx, shopClaim)
 	r.must(nil, err)
 	r.last = registry.OutboxDelivery{Name: shopClaim.Name, FencingToken: lease.FencingToken, TTLMs: shopClaim.TTLMs}
@@ -262,23 +262,6 @@ func TestMergedInto_OnlyForCallersWhoMaySeeTheHolder(t *testing.T) {
 		if missing.Fields.MergedInto != test.holder || test.holder == "" && strings.Contains(told, "secret") {
 			t.Errorf("a token for %s gets the holder %q, and is told %q", test.kind, missing.Fields.MergedInto, told)
 		}
-	}
-}
-
-func TestOutboxes_NeedFormat4(t *testing.T) {
-	r, _ := newRegistryOfFormat(t, 3)
-	ctx := t.Context()
-	_, acquireErr := r.AcquireOutbox(ctx, shopClaim)
-	_, deliverErr := r.DeliverOutbox(ctx, registry.OutboxDelivery{Name: "shop", FencingToken: 1})
-	for _, err := range []error{acquireErr, deliverErr, r.DropOutbox(ctx, "shop")} {
-		if refusal := wantCode(t, err, registry.CodeUnsupported); !strings.Contains(refusal.Message, "upgrade all nodes") {
-			t.Errorf("no remedy in %q", refusal.Message)
-		}
-	}
-	_, _, err := r.CreateToken(ctx, registry.TokenRequest{Name: "relay", Role: registry.RoleApp, Outbox: "shop", TTLMs: 1000})
-	wantCode(t, err, registry.CodeUnsupported)
-	if list, err := r.ListOutboxes(ctx); err != nil || len(list) > 0 {
-		t.Errorf("the outboxes are %v, %v", list, err)
 	}
 }
 

@@ -55,7 +55,7 @@ func (r *Registry) appendDecision(ctx context.Context, processID string, request
 		var err error
 		if types != nil {
 			err = r.decideAppend(r.newWork(ctx), body, types, payload)
-			body.Effect, body.Obsolete = withSettlement(ctx, records, stepEffect(records, body), body), obsoleteText(records, body)
+			body.Effect, body.Obsolete = withSettlement(ctx, stepEffect(records, body), body), obsoleteText(records, body)
 			err = cmp.Or(err, r.decideQuestion(ctx, records, body))
 		}
 		if move != nil {

@@ -23,7 +23,7 @@ type laggingLog struct {
 }
 
 func (l *laggingLog) Propose(_ context.Context, decide Decision) (fsm.Result, error) {
-	c, err := decide(l.machine)
+	c, err := l.decided(decide)
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -47,10 +47,9 @@ type askingJob struct {
 	log *laggingLog
 }
 
+// newAskingJob returns a job whose entries were stored in a format.
 func newAskingJob(t *testing.T, format uint32, entries ...*journal.Entry) askingJob {
-	log := &laggingLog{testLog: &testLog{machine: fsm.NewMachine(), stamp: 10_000}}
-	log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
-	log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: format}})
+	log := &laggingLog{testLog: newLogOfFormat(t, format)}
 	j := askingJob{NewRegistry(log, registry.TierDurable, rand.Reader), t, log}
 	if _, err := j.RegisterProcess(t.Context(), journal.NewJob("j", "refund", registry.JSON("null"))); err != nil {
 		t.Fatal(err)
@@ -58,6 +57,7 @@ func newAskingJob(t *testing.T, format uint32, entries ...*journal.Entry) asking
 	for _, entry := range entries {
 		j.appends(entry, 0)
 	}
+	log.raiseFormat(t)
 	return j
 }
 
@@ -101,7 +101,7 @@ func TestAnswer_IsRejectedFromTheDeadline(t *testing.T) {
 		},
 	} {
 		for _, format := range []uint32{3, fsm.NewestFormat} {
-			t.Run(fmt.Sprint(name, " in format ", format), func(t *testing.T) {
+			t.Run(fmt.Sprint(name, " from format ", format), func(t *testing.T) {
 				j := newAskingJob(t, format, entries...)
 				j.log.stamp = questionDeadlineMs - 1
 				j.lists(1)
@@ -128,14 +128,4 @@ func TestAnswer_InFlightAtTheDeadlineCanBeRepeated(t *testing.T) {
 	j.appends(approval(7, 1), 0)
 	j.appends(approval(7, 2), registry.CodeReplayConflict)
 	j.appends(approval(7, 1), 0)
-}
-
-func TestApprovers_NeedFormat5(t *testing.T) {
-	j, round := newAskingJob(t, 4), roundEntry(1, 7)
-	round.Prompt = &journal.Prompt{Approvers: []string{"token/finance"}}
-	j.appends(round, registry.CodeUnsupported)
-	_, _, err := j.CreateToken(t.Context(), registry.TokenRequest{Name: "finance", Role: registry.RoleApprover, TTLMs: 1000})
-	if registry.CodeOf(err) != registry.CodeUnsupported {
-		t.Errorf("a token of the role: %v", err)
-	}
 }

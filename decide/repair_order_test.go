@@ -86,7 +86,7 @@ func TestRepair_IsNotOvertaken(t *testing.T) {
 		for order, childFirst := range map[string]bool{"/parent first": false, "/child first": true} {
 			t.Run(name+order, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					f := newFamily(t, fsm.RaiseFormat{Format: 4})
+					f := newFamily(t)
 					f.add("order", "order", "", nil)
 					f.failThrough("order", "child", test.link)
 					first, second := test.parent(f, "order"), test.child(f, "child")
@@ -144,7 +144,7 @@ func (l *lateLog) Propose(_ context.Context, decide Decision) (fsm.Result, error
 }
 
 func TestRepair_SeesAnEarlierOneThatTimedOut(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.failThrough("order", "child", registry.ParentLink{})
 	f.Registry = Through(f.Registry, func(Log) Log { return &lateLog{testLog: f.log} })
@@ -156,7 +156,7 @@ func TestRepair_SeesAnEarlierOneThatTimedOut(t *testing.T) {
 
 func TestRepair_StopsWaitingWhenCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFamily(t, fsm.RaiseFormat{Format: 4})
+		f := newFamily(t)
 		f.add("order", "order", "", nil)
 		f.fail("order")
 		f.log.between = func() {
@@ -197,7 +197,7 @@ func (l *reelectedLog) Propose(_ context.Context, decide Decision) (fsm.Result, 
 }
 
 func TestContinue_OfALargeTreeEndsWithItsTerm(t *testing.T) {
-	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f := newFamily(t)
 	f.spawnMany("order", maxStepProcesses+1)
 	f.Registry = Through(f.Registry, func(Log) Log { return &reelectedLog{testLog: f.log, t: t} })
 	f.wantContinue("order", "", "leadership changed")

@@ -13,13 +13,6 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
 
-func newRegistryOfFormat(t testing.TB, format uint32) (*Registry, *testLog) {
-	log := &testLog{machine: fsm.NewMachine(), stamp: 10_000}
-	log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
-	log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: format}})
-	return NewRegistry(log, registry.TierDurable, rand.Reader), log
-}
-
 type namedWrite struct {
 	name string
 	do   func(context.Context) error
@@ -38,7 +31,9 @@ func writesOn(t *testing.T, r *Registry, id string) (writes []namedWrite) {
 	completion := registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: lease.LeaseToken}
 	spec, key := specOf("0 3 * * *"), registry.ScheduleKey{Name: id, Kind: "k"}
 	spec.Jobs[0].Registration.ID = id
-	_, _ = r.SetSchedule(t.Context(), *spec) // format 1 has no schedules
+	if _, err := r.SetSchedule(t.Context(), *spec); err != nil {
+		t.Fatal(err)
+	}
 	spec.Jobs[0].Times = "0 4 * * *"
 
 	add := func(name string, do func(context.Context) error) {
@@ -102,14 +97,15 @@ func writesOn(t *testing.T, r *Registry, id string) (writes []namedWrite) {
 	return writes
 }
 
-// TestAReusedRequestID sends each write, and then every write under the same request ID. Older
-// formats store no fingerprint, so there a reuse may go unnoticed, but must not panic.
+// TestAReusedRequestID sends each write, and then every write under the same request ID. A response
+// that was cached in format 2 has no fingerprint, so a reuse may go unnoticed, but must not panic.
 func TestAReusedRequestID(t *testing.T) {
 	slowtest.Mark(t)
-	for format := uint32(1); format <= fsm.NewestFormat; format++ {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
+	for format, fingerprinted := range map[uint32]bool{2: false, fsm.NewestFormat: true} {
+		t.Run(fmt.Sprint("cached in format ", format), func(t *testing.T) {
 			for i := 0; ; i++ {
-				r, log := newRegistryOfFormat(t, format)
+				log := newLogOfFormat(t, format)
+				r := NewRegistry(log, registry.TierDurable, rand.Reader)
 				writes := writesOn(t, r, "p")
 				if i == len(writes) {
 					return
@@ -117,12 +113,10 @@ func TestAReusedRequestID(t *testing.T) {
 				writes = append(writes, writesOn(t, r, "q")...)
 				ctx := stamped(t, mustOpen(t, r), 1)
 				first := writes[i].do(ctx)
-				if last := log.commands[len(log.commands)-1]; last.Session == nil && format > 1 {
+				if last := log.commands[len(log.commands)-1]; last.Session == nil {
 					t.Fatalf("%s did not reach the log: %v", writes[i].name, first)
 				}
-				if format == 1 && first != nil {
-					continue // most of these need format 2
-				}
+				log.raiseFormat(t)
 				revision := log.revision()
 				for j, second := range writes {
 					switch err := second.do(ctx); {
@@ -130,7 +124,7 @@ func TestAReusedRequestID(t *testing.T) {
 						if registry.CodeOf(err) != registry.CodeOf(first) {
 							t.Errorf("%s returned %v, and its retry %v", second.name, first, err)
 						}
-					case format >= 3 && (err == nil || registry.AsError(err).Fields.Field != "session.sequence"):
+					case fingerprinted && (err == nil || registry.AsError(err).Fields.Field != "session.sequence"):
 						t.Errorf("%s under the request ID of %s: %v", second.name, writes[i].name, err)
 					}
 				}
@@ -144,7 +138,8 @@ func TestAReusedRequestID(t *testing.T) {
 
 // TestAResponseCachedInAnOlderFormat has no fingerprint, and serves a retry that has one.
 func TestAResponseCachedInAnOlderFormat(t *testing.T) {
-	r, log := newRegistryOfFormat(t, 2)
+	log := newLogOfFormat(t, 2)
+	r := NewRegistry(log, registry.TierDurable, rand.Reader)
 	mustRegister(t, r, job("p", `{}`, registry.EventSemanticsSpec{}))
 	ctx := stamped(t, mustOpen(t, r), 1)
 	ack := operation.AckWake{ProcessID: "p"}
@@ -156,7 +151,7 @@ func TestAResponseCachedInAnOlderFormat(t *testing.T) {
 			_, err := r.Batch(ctx, other)
 			wantCode(t, err, registry.CodeInvalidArgument)
 		}
-		log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: fsm.NewestFormat}})
+		log.raiseFormat(t)
 	}
 }
 

@@ -403,7 +403,7 @@ func TestRareStoriesOfASchedule(t *testing.T) {
 		}, "0200 0300"},
 		{"a spec that comes back within a day is the older one", func(r *scheduleRig) { r.comeBack(hourly, 23*hour) }, ""},
 		{"a spec that comes back after a day is the newer one", func(r *scheduleRig) { r.comeBack(hourly, 25*hour) }, "0200"},
-		{"the jobs of an older worker are found beside a longer name", func(r *scheduleRig) {
+		{"jobs that were submitted in advance are found beside a longer name", func(r *scheduleRig) {
 			for _, name := range []string{"s", "s-5m"} {
 				job := hourly.Jobs[0].Registration
 				job.ID = cron.JobID(name, day.Add(2*hour))

@@ -17,8 +17,8 @@ type declaring struct {
 	log *testLog
 }
 
-func newDeclaring(t *testing.T, format uint32) *declaring {
-	r, log := newRegistryOfFormat(t, format)
+func newDeclaring(t *testing.T) *declaring {
+	r, log := newTestRegistry(t)
 	return &declaring{t, r, log}
 }
 
@@ -72,49 +72,47 @@ func (d *declaring) wantNext(input string) registry.ScheduleRecord {
 
 func TestADeclarationEndsWithItsToken(t *testing.T) {
 	const rightful, leaked, day = "1", "2", registry.MaxScheduleTTLMs
-	for _, format := range []uint32{2, fsm.NewestFormat} {
-		run := func(name string, test func(d *declaring, own, other *registry.Caller)) {
-			t.Run(fmt.Sprint(name, " in format ", format), func(t *testing.T) {
-				d := newDeclaring(t, format)
-				test(d, d.token(day), d.token(day))
-			})
-		}
-		run("the rightful spec applies again", func(d *declaring, own, other *registry.Caller) {
-			d.declare(own, rightful, 30_000)
-			d.declare(other, leaked, day)
-			d.declare(own, rightful, 30_000)
-			d.wantNext(leaked)
-			d.revoke(other)
-			if record := d.wantNext(""); !record.Resting || record.Problem != revokedProblem {
-				d.Errorf("after the revocation: %+v", record)
-			}
-			d.declare(own, rightful, 30_000)
-			d.wantNext(rightful)
-		})
-		run("an expired token counts as revoked", func(d *declaring, _, _ *registry.Caller) {
-			d.declare(d.token(1500), leaked, day)
-			d.wantNext(leaked)
-			d.wantNext("")
-		})
-		run("the schedule can be removed", func(d *declaring, _, other *registry.Caller) {
-			d.declare(other, leaked, day)
-			d.revoke(other)
-			if err := d.r.RemoveSchedule(d.Context(), registry.ScheduleKey{Name: "s"}); err != nil {
-				d.Error(err)
-			}
-		})
-		run("a rotation interrupts nothing", func(d *declaring, own, old *registry.Caller) {
-			d.declare(old, rightful, day)
-			d.declare(own, rightful, 30_000)
-			d.declare(old, rightful, day)
-			d.revoke(old)
-			d.wantNext(rightful)
-			d.elect()
-			d.wantNext(rightful)
+	run := func(name string, test func(d *declaring, own, other *registry.Caller)) {
+		t.Run(name, func(t *testing.T) {
+			d := newDeclaring(t)
+			test(d, d.token(day), d.token(day))
 		})
 	}
+	run("the rightful spec applies again", func(d *declaring, own, other *registry.Caller) {
+		d.declare(own, rightful, 30_000)
+		d.declare(other, leaked, day)
+		d.declare(own, rightful, 30_000)
+		d.wantNext(leaked)
+		d.revoke(other)
+		if record := d.wantNext(""); !record.Resting || record.Problem != revokedProblem {
+			d.Errorf("after the revocation: %+v", record)
+		}
+		d.declare(own, rightful, 30_000)
+		d.wantNext(rightful)
+	})
+	run("an expired token counts as revoked", func(d *declaring, _, _ *registry.Caller) {
+		d.declare(d.token(1500), leaked, day)
+		d.wantNext(leaked)
+		d.wantNext("")
+	})
+	run("the schedule can be removed", func(d *declaring, _, other *registry.Caller) {
+		d.declare(other, leaked, day)
+		d.revoke(other)
+		if err := d.r.RemoveSchedule(d.Context(), registry.ScheduleKey{Name: "s"}); err != nil {
+			d.Error(err)
+		}
+	})
+	run("a rotation interrupts nothing", func(d *declaring, own, old *registry.Caller) {
+		d.declare(old, rightful, day)
+		d.declare(own, rightful, 30_000)
+		d.declare(old, rightful, day)
+		d.revoke(old)
+		d.wantNext(rightful)
+		d.elect()
+		d.wantNext(rightful)
+	})
 	t.Run("a new leader knows the token", func(t *testing.T) {
-		d := newDeclaring(t, fsm.NewestFormat)
+		d := newDeclaring(t)
 		own, other := d.token(day), d.token(day)
 		d.declare(own, rightful, 30_000)
 		d.declare(other, leaked, day)
@@ -129,7 +127,7 @@ func TestADeclarationEndsWithItsToken(t *testing.T) {
 		}
 	})
 	t.Run("renewals with many tokens write nothing and are bounded", func(t *testing.T) {
-		d := newDeclaring(t, fsm.NewestFormat)
+		d := newDeclaring(t)
 		d.declare(d.token(day), rightful, 30_000)
 		for range 3 * maxTokensOfText {
 			caller := d.token(day)
@@ -156,7 +154,7 @@ func (l fullLog) Propose(_ context.Context, decide Decision) (fsm.Result, error)
 }
 
 func TestRejectedDeclarationsAreNotRetained(t *testing.T) {
-	d := newDeclaring(t, fsm.NewestFormat)
+	d := newDeclaring(t)
 	d.declare(nil, "1", 30_000)
 	full := Through(d.r, func(Log) Log { return fullLog{d.log} })
 	for i := range 10 {

@@ -8,7 +8,8 @@ import (
 )
 
 // keepControls gives the jobs of a spec the failure handler and the budget flags of the spec that it
-// replaces. Their absence cannot mean "none", because an older client omits them from what it has read.
+// replaces. Their absence cannot mean "none", because a client that does not know them omits them
+// from what it has read.
 func keepControls(spec registry.ScheduleSpec, old *registry.ScheduleSpec) registry.ScheduleSpec {
 	if old == nil {
 		return spec

@@ -200,8 +200,8 @@ func TestEachScheduleHasAnOverlapKeyOfItsOwn(t *testing.T) {
 	long, seen := strings.Repeat("ü", registry.MaxIDBytes/4), map[string]bool{}
 	for _, key := range []registry.ScheduleKey{{Name: "a/b", Kind: "c"}, {Name: "b", Kind: "c/a"}, {Name: long + "1", Kind: "k"}, {Name: long + "2", Kind: "k"}} {
 		row := &fsm.Schedule{Key: key, Set: &registry.ScheduleSpec{Overlap: registry.OverlapSkip}}
-		serial := overlapKey(row, firstKeysFormat).Key
-		if seen[serial] || len(serial) > registry.MaxKeyBytes || overlapKey(row, firstKeysFormat-1) != nil {
+		serial := overlapKey(row).Key
+		if seen[serial] || len(serial) > registry.MaxKeyBytes {
 			t.Errorf("schedule %v has the key %q", key, serial)
 		}
 		seen[serial] = true

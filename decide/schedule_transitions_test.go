@@ -111,8 +111,8 @@ func TestTheRulesOfSchedules(t *testing.T) {
 		{name: "without a pause there is nothing to resume", now: "05:30:00", by: "declare", change: (*schedule).resume, next: "03:00:00"},
 
 		{name: "a time of a clock that was ahead is reckoned again", now: "01:10:00", by: "declare", change: (*schedule).run, next: "02:00:00"},
-		{name: "an older worker has submitted ahead", now: "05:30:00", change: func(s *schedule) { s.submitted.atMs = clock(t, "06:00:00"); redeclare("0 * * * *")(s) }, next: "06:00:00"},
-		{name: "an older worker has submitted until the weekend", now: "05:30:00", change: func(s *schedule) { s.submitted.atMs = clock(t, "04:00:00"); redeclare("0 * * * *")(s) }, next: "05:00:00"},
+		{name: "a worker has submitted ahead", now: "05:30:00", change: func(s *schedule) { s.submitted.atMs = clock(t, "06:00:00"); redeclare("0 * * * *")(s) }, next: "06:00:00"},
+		{name: "a worker has submitted until the weekend", now: "05:30:00", change: func(s *schedule) { s.submitted.atMs = clock(t, "04:00:00"); redeclare("0 * * * *")(s) }, next: "05:00:00"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			spec := specOf("0 * * * *")

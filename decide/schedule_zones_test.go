@@ -31,6 +31,15 @@ func zonesAt(version string, offset time.Duration) *cron.Zones {
 	return &cron.Zones{Version: version, Files: map[string][]byte{"Test/Zone": cron.Rules(time.FixedZone("", int(offset.Seconds())), 2026)}}
 }
 
+// originalZones returns a database with the rules that a zone has in a row of format 2.
+func originalZones(t *testing.T, name string) *cron.Zones {
+	zone, err := cron.Embedded().LoadOriginal(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &cron.Zones{Version: cron.OriginalVersion, Files: map[string][]byte{name: cron.Rules(zone, 2026)}}
+}
+
 func (r *scheduleRig) record() registry.ScheduleRecord {
 	record, err := r.schedule(r.t.Context(), rigKey)
 	r.must(nil, err)
@@ -52,7 +61,6 @@ func december(t *testing.T, text string) time.Time {
 func TestUpgradeCorrectsStoredTimes(t *testing.T) {
 	const vancouver, casablanca = "TZ=America/Vancouver 0 9 * * *", "TZ=Africa/Casablanca 0 9 * * *"
 	for _, c := range []struct{ name, times, events, want string }{
-		{"format 2 keeps the rules of its release", vancouver, "", "14 17:00, 15 17:00, 16 17:00"},
 		{"a run moves to an earlier time", vancouver, "15 15:30 upgrade", "14 17:00, 15 16:00, 16 16:00"},
 		{"a run whose new time has passed keeps its old one", vancouver, "15 16:30 upgrade", "14 17:00, 15 17:00, 16 16:00"},
 		{"a run moves to a later time", casablanca, "15 07:30 upgrade", "14 08:00, 15 09:00, 16 09:00"},
@@ -70,12 +78,18 @@ func TestUpgradeCorrectsStoredTimes(t *testing.T) {
 			r := &scheduleRig{t: t, log: &testLog{machine: fsm.NewMachine(), stamp: uint64(december(t, "14 00:00").UnixMilli())}}
 			r.log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
 			r.log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: 2}})
-			r.newLeader()
+			r.newLeaderWith(originalZones(t, cron.ZoneName(c.times)))
 			spec, running := *specOf(c.times), true
 			r.declare(spec)
 			actions := map[string]func(){
-				"upgrade": func() { r.log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: zonesFormat}}) },
-				"elect":   r.newLeader, "pause": r.pause, "resume": r.resume,
+				"upgrade": func() {
+					r.log.raiseFormat(t)
+					r.newLeaderWith(cron.Embedded())
+					if record := r.record(); record.TZData != cron.OriginalVersion || !strings.Contains(strings.Join(record.Warnings, ""), "outdated rules") {
+						t.Errorf("before the switch: tzdata %s, warnings %q", record.TZData, record.Warnings)
+					}
+				},
+				"elect": r.newLeader, "pause": r.pause, "resume": r.resume,
 				"set":   func() { r.must(r.SetSchedule(t.Context(), spec)) },
 				"stop":  func() { running = false },
 				"start": func() { running = true },
@@ -99,27 +113,10 @@ func TestUpgradeCorrectsStoredTimes(t *testing.T) {
 			if strings.Join(got, ", ") != c.want {
 				t.Errorf("jobs at %q, want %q", got, c.want)
 			}
-			record := r.record()
-			if c.events == "" {
-				if record.TZData != cron.OriginalVersion || !strings.Contains(strings.Join(record.Warnings, ""), "--hold-format") {
-					t.Errorf("tzdata %s, warnings %q", record.TZData, record.Warnings)
-				}
-			} else if record.TZData != cron.Embedded().Version || record.Warnings != nil {
+			if record := r.record(); record.TZData != cron.Embedded().Version || record.Warnings != nil {
 				t.Errorf("tzdata %s, warnings %q", record.TZData, record.Warnings)
 			}
 		})
-	}
-}
-
-// A new cluster can upgrade its format between a decision and its entry.
-func TestTheFirstCallToANewClusterUsesTheNewestRules(t *testing.T) {
-	r := &scheduleRig{t: t, log: &testLog{machine: fsm.NewMachine(), stamp: uint64(december(t, "14 00:00").UnixMilli())}}
-	r.log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
-	r.log.between = func() { r.log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: zonesFormat}}) }
-	r.newLeader()
-	r.declare(*specOf("TZ=America/Vancouver 0 9 * * *"))
-	if record := r.record(); record.NextMs != uint64(december(t, "14 16:00").UnixMilli()) {
-		t.Errorf("next run at %s by %s", time.UnixMilli(int64(record.NextMs)).UTC(), record.TZData)
 	}
 }
 
@@ -153,7 +150,7 @@ func TestRulesThatNeverAgreeAreAdoptedAtOnce(t *testing.T) {
 	}
 }
 
-func TestARunThatAnOlderWorkerSubmittedGetsNoSecondJob(t *testing.T) {
+func TestARunThatWasSubmittedInAdvanceGetsNoSecondJob(t *testing.T) {
 	r := newScheduleRig(t, december(t, "14 00:00"))
 	spec := *specOf("TZ=America/Vancouver 0 9 * * *")
 	job := spec.Jobs[0].Registration

@@ -10,16 +10,12 @@ import (
 )
 
 // stepEffect returns what an append changes in the job's failing steps and warnings. It is nil for
-// an ordinary step, whose command therefore does not grow, and before format 3. Spec 9.8.
+// an ordinary step, whose command therefore does not grow. Spec 9.8.
 //
 // An outcome settles the steps that are listed when it is decided. A worker waits for the append
 // of a retry before it runs the step again, so the list has every retry that precedes the outcome.
 func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 	if body.EventType != rules.EventStep || body.Replay == nil || body.Refusal != nil {
-		return nil
-	}
-	failing, supported := failingStepsOf(records, body.ProcessID)
-	if !supported {
 		return nil
 	}
 	switch effect := journal.EffectOf(&registry.ProcessEvent{EventType: body.EventType, ReplayKey: body.Replay.Key, Payload: body.Payload}); {
@@ -35,6 +31,7 @@ func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 		return &fsm.StepEffect{Warning: rules.CutText(effect.Warning, registry.MaxWarningBytes)}
 	case effect.Settled != "":
 		var settled []string
+		failing := failingStepsOf(records, body.ProcessID)
 		for i := range failing {
 			if step := failing[i].Step; journal.Within(step, effect.Settled) && !slices.Contains(settled, step) {
 				settled = append(settled, step)
@@ -50,13 +47,14 @@ func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 // failingStepsOf is [fsm.Machine.FailingSteps] for the records of a decision. In a batch it adds
 // the retries of earlier operations. Some of those may not be listed in the end, which is harmless:
 // settling a step that is not listed changes nothing.
-func failingStepsOf(records Records, processID string) (failing []registry.StepFailure, supported bool) {
+func failingStepsOf(records Records, processID string) []registry.StepFailure {
 	switch records := records.(type) {
 	case *fsm.Machine:
-		return records.FailingSteps(processID)
+		failing, _ := records.FailingSteps(processID)
+		return failing
 	case *batchRecords:
-		failing, supported = failingStepsOf(records.Records, processID)
-		return append(slices.Clip(failing), records.retried[processID]...), supported
+		failing := failingStepsOf(records.Records, processID)
+		return append(slices.Clip(failing), records.retried[processID]...)
 	}
-	return nil, false
+	return nil
 }

@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"crypto/rand"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -47,20 +46,5 @@ func TestOnlyTheOutcomeOfAFailingStepGrowsItsCommand(t *testing.T) {
 	appendEntry(t, r, log, journal.Entry{Kind: journal.KindResult, Path: "order", Value: registry.JSON("1")})
 	if _, record = appendEntry(t, r, log, chargeFailed); record.Runs.FailingSteps != nil {
 		t.Errorf("after the enclosing step's result and a repeated append, the failing steps are %+v", record.Runs.FailingSteps)
-	}
-}
-
-func TestEntriesAreAppendedBeforeFormat3(t *testing.T) {
-	for format := range uint32(2) {
-		log := &testLog{machine: fsm.NewMachine(), stamp: 10_000}
-		log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
-		log.apply(t, fsm.Command{Body: &fsm.RaiseFormat{Format: format + 1}})
-		r := NewRegistry(log, registry.TierDurable, rand.Reader)
-		mustRegister(t, r, jobWithJournal("p"))
-		appendEntry(t, r, log, chargeFailed)
-		_, record := appendEntry(t, r, log, journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: "unused steps"}})
-		if record.Runs.FailingSteps != nil || record.Runs.Warnings != nil {
-			t.Errorf("in format %d the record has %+v", format+1, record.Runs)
-		}
 	}
 }

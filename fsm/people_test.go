@@ -12,7 +12,7 @@ const ann, bob = "oidc/corp/ann", "oidc/corp/bob"
 
 func newPeopleRig(t *testing.T) *rig {
 	r := newRig(t)
-	r.raise(rules.PeopleFormat)
+	r.raise(6)
 	return r
 }
 

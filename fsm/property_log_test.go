@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/formattest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -48,6 +49,9 @@ func (l *batchLog) Propose(_ context.Context, decide decide.Decision) (fsm.Resul
 	p := &proposal{outcome: make(chan outcome)}
 	var err error
 	p.command, err = decide(l.machine)
+	if err == nil {
+		p.command, err = formattest.Downgrade(l.machine, p.command)
+	}
 	if err != nil {
 		return fsm.Result{}, err
 	}

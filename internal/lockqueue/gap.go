@@ -10,7 +10,7 @@ const (
 	// These take their place after a gap that a client has used, since the reads then come from waiters.
 	usedGapGrants   = 2
 	usedGapInterval = time.Second
-	// gapLength covers the longest pause between two reads of a released client.
+	// gapLength covers the longest pause between two reads of a client that polls.
 	gapLength = 300 * time.Millisecond
 	// maxPollInterval is the longest pause between two claims by which a gap is extended. It covers a
 	// claim every second.

@@ -44,7 +44,7 @@ func journalRules() []Mutant {
 		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/step_entry.go", "e.N, key = 1, ResultKey", "key = ResultKey", "TestSecondPass_FindsOwnResults"),
 		rule("refund_unseen", "continue ignores steps after the cause", "internal/core/journal/continue_causes.go", "case len(unsafe.Later) == 0:", "case true:", "TestContinue_AfterARefundNeedsFrom"),
 		rule("cause_guessed", "continue accepts a job without a cause", plan, "case check && first == nil", "case false && first == nil", "TestContinue_WithoutAKnownCauseNeedsFrom"),
-		rule("key_kept", "--from keeps the idempotency keys", "decide/continue_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestIdempotencyKey_ChangesOnlyWhenItsStepIsDiscarded"),
+		rule("key_kept", "--from keeps the idempotency keys", "decide/continue_plan.go", `next.Discards = how.From != ""`, "next.Discards = false", "TestIdempotencyKey_ChangesOnlyWhenItsStepIsDiscarded"),
 		rule("no_stand_in", "a failed Step gets the next result", counted, "call.StandIn != nil && r.standIns", "false", "TestStep_InALoopGetsItsOwnResult"),
 		rule("inner_counts", "a replay does not skip nested counts", counted, "r.skip(f, e.Used)", "", "TestStep_ReplaySkipsNestedCalls"),
 		rule("overlap_replays", "overlapping Steps are replayed", counted, "if e.Overlapped {", "if false {", "TestStep_ReplayOfOverlappingCallsFailsTheJob"),

@@ -33,11 +33,8 @@ func readLog(ctx context.Context, node *cluster.Node, job *registry.ProcessRecor
 // journalID is equal for two logs only if one is a prefix of the other. The generation alone would not
 // do, because a cluster that was restored from a backup, or has lost writes, uses generations and
 // sequences again. It does so under a new leader, and thus under a new history ID.
-func (l eventLog) journalID() *string {
-	if l.historyID == 0 { // storage format 1
-		return nil
-	}
-	return new(fmt.Sprintf("%s.%d.%d", l.cluster, l.historyID, l.Life.Life))
+func (l eventLog) journalID() string {
+	return fmt.Sprintf("%s.%d.%d", l.cluster, l.historyID, l.Life.Life)
 }
 
 // A journal of up to shortJournalBytes is not worth caching: it is parsed in about the time of the

@@ -16,7 +16,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -65,14 +64,6 @@ func startWith(t *testing.T, startNodes func(testing.TB, int, func(*node.Config)
 	t.Cleanup(func() { _ = c.Close() })
 	a := &api{t: t, nodes: nodes, registry: c, http: &http.Client{Transport: new(http.Transport)}}
 	t.Cleanup(func() { a.http.CloseIdleConnections() })
-	nodetest.Eventually(t, "the format is raised", func() (err error) {
-		leader := nodes.Nodes[nodes.AwaitLeader()]
-		var format uint32
-		if err = leader.Read(t.Context(), func(v fsm.View) { format = v.Position().Format }); err == nil && format < fsm.NewestFormat {
-			err = fmt.Errorf("it is %d", format)
-		}
-		return err
-	})
 	a.url = "http://" + nodes.Nodes[(nodes.AwaitLeader()+1)%size].HTTPAddr()
 	return a
 }

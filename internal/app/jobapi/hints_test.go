@@ -42,7 +42,7 @@ func TestHints_InvalidOnesFailTheJob(t *testing.T) {
 	}
 }
 
-func TestHints_RequiredOnesKeepAJobFromOlderWorkers(t *testing.T) {
+func TestHints_RequiredOnesKeepAJobFromWorkersWithoutDerivedKeys(t *testing.T) {
 	a := start(t, 1, nil)
 	for _, required := range []bool{true, false} {
 		a.submit(fmt.Sprint(required), "")

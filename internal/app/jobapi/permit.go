@@ -57,7 +57,7 @@ func (d *advance) acquire(ctx context.Context, waits []*pb.JobWait, pending *sus
 		return err
 	})
 	if err != nil {
-		return nil, jobs.PermitError(err)
+		return nil, err
 	}
 	if d.replay == nil && slices.ContainsFunc(statuses, func(s registry.PermitStatus) bool { return s.Stale || s.Code != "" }) {
 		if err := d.loadJournal(ctx); err != nil {

@@ -5,7 +5,7 @@ import "testing"
 func TestPermits_AreSettledByTheirRecords(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", `, "budget": {"tokens": 100}`)
-	a.pollAs("", 0).has(`{"attempts": []}`) // a worker of 0.3.0
+	a.pollAs("", 0).has(`{"attempts": []}`) // a worker that does not derive keys
 	x := a.pollForPermits()
 	x.has(`{"budgeted": true}`)
 

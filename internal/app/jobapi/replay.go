@@ -46,8 +46,8 @@ func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*
 	}
 	// A call that cannot be replayed now may become readable with another token or a newer node.
 	unreadable := func(call *pb.JobCall) bool { return call.GetType() == pb.JobCallType_JOB_CALL_TYPE_OTHER }
-	if id := log.journalID(); id != nil && in.After <= log.LastSequence() && !slices.ContainsFunc(page.Journal, unreadable) {
-		page.JournalId, page.JournalEnd = id, cmp.Or(page.JournalAfter, new(log.LastSequence()))
+	if in.After <= log.LastSequence() && !slices.ContainsFunc(page.Journal, unreadable) {
+		page.JournalId, page.JournalEnd = new(log.journalID()), cmp.Or(page.JournalAfter, new(log.LastSequence()))
 	}
 	return page, nil
 }

@@ -54,7 +54,7 @@ func (i *Issuer) checkClient(client string, audiences []string, accessToken bool
 	case i.trusts(client):
 		return nil
 	case i.Clients == nil && !accessToken:
-		return nil // without a list, release 0.6.0 accepted the ID tokens of other clients
+		return nil // without a list, any client's ID token for our audience is accepted
 	case client == "":
 		why = "it names no client, which the provider must put into the claim azp or client_id"
 	case accessToken:

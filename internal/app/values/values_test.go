@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster"
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/app/valuestore"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -79,14 +78,6 @@ func start(t *testing.T, size int) (members []member) {
 	t.Parallel()
 	dir := t.TempDir()
 	nodes := nodetest.StartWithFixedLeader(t, size, nil)
-	nodetest.Eventually(t, "the newest format", func() error {
-		for _, n := range nodes.Nodes {
-			if must(n.NodeStatus(t.Context())).Format != fsm.NewestFormat {
-				return errors.New("a node has an older one")
-			}
-		}
-		return nil
-	})
 	nodes.AwaitLeader()
 	for i := range size {
 		m := member{t: t, node: nodes.Nodes[i].Node, dir: dir, store: &faultyStore{Store: must(valuestore.Open(dir))}}

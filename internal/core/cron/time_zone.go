@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -37,9 +38,8 @@ type Zones struct {
 	Version string
 	// Files maps the name of each zone to its TZif file (RFC 8536).
 	Files map[string][]byte
-	// superseded has the files that earlier releases embedded for a zone whose rules have changed
-	// since, oldest first.
-	superseded map[string][][]byte
+	// original has the file of [OriginalVersion] for each zone whose rules have changed since.
+	original map[string][]byte
 }
 
 // Embedded returns the database that is built into the binary.
@@ -72,15 +72,15 @@ func unpack(data []byte) (*Zones, error) {
 	if err != nil {
 		return nil, err
 	}
-	zones.superseded = make(map[string][][]byte)
-	for _, file := range files.File { // sorted by name, and so by version
+	zones.original = make(map[string][]byte)
+	for _, file := range slices.Backward(files.File) { // sorted by version, so the oldest file stays
 		if rest, ok := strings.CutPrefix(file.Name, "superseded/"); ok {
 			data, err := fs.ReadFile(files, file.Name)
 			if err != nil {
 				return nil, err
 			}
 			_, name, _ := strings.Cut(rest, "/")
-			zones.superseded[name] = append(zones.superseded[name], data)
+			zones.original[name] = data
 		}
 	}
 	return zones, nil
@@ -174,8 +174,8 @@ func (z *Zones) Load(name string) (*time.Location, error) {
 // LoadOriginal returns a zone with its rules in [OriginalVersion], or with those of z if it is
 // newer than that.
 func (z *Zones) LoadOriginal(name string) (*time.Location, error) {
-	if files := Embedded().superseded[name]; len(files) > 0 {
-		return time.LoadLocationFromTZData(name, files[0])
+	if data, ok := Embedded().original[name]; ok {
+		return time.LoadLocationFromTZData(name, data)
 	}
 	if zone, err := Embedded().Load(name); err == nil {
 		return zone, nil
@@ -197,7 +197,7 @@ func cutZone(text string) (name, rest string) {
 			name = name[1 : len(name)-1]
 		}
 	}
-	if name == "Local" { // release 0.1.0 accepted this name
+	if name == "Local" { // stored schedules may have this name
 		name = "UTC"
 	}
 	return name, strings.TrimSpace(rest)

@@ -176,7 +176,6 @@ func OptionsOf(job registry.ProcessRegistration) (Options, error) {
 	}
 	if job.Budget != nil {
 		o.Budget, o.WaitForBudget = job.Budget.Amounts, &job.Budget.Wait
-		// An older relay rejects a row that has these options, even if they are false.
 		o.CancelOverBudget, o.LockBudget = unless(job.Budget.Cancel, false), unless(job.Budget.Locked, false)
 	}
 	rebuilt := journal.NewJob(job.ID, job.Identity.Kind, job.Input.Metadata)

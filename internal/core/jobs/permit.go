@@ -16,13 +16,13 @@ func CheckPermit(request *registry.PermitRequest) error {
 	return nil
 }
 
-// PermitError converts the error of a request for permits. A cluster that lacks them fails only the attempt,
-// so that the job runs once the upgrade is complete.
+// PermitError converts the error of a request for permits. A registry that lacks them fails only the
+// attempt, so that another worker can run the job.
 func PermitError(err error) error {
 	if registry.CodeOf(err) != registry.CodeUnsupported {
 		return err
 	}
-	return &Failure{Code: rules.FailureUnsupported, Message: "limit keys, estimates and at-most-once steps need storage format 4: " + err.Error()}
+	return &Failure{Code: rules.FailureUnsupported, Message: "limit keys, estimates and at-most-once steps need a registry that implements registry.Permits: " + err.Error()}
 }
 
 // Denied returns the final failure of a step whose request is denied. It settles the run, so that a repeat of

@@ -16,7 +16,7 @@ import (
 )
 
 // This file has the rules of `job retry`, for the CLI and for the job API, which serves the SDKs and the
-// console. It makes only calls that a cluster of 0.3.0 has. Spec A32.
+// console. Spec A32.
 
 // RetryRegistry is the part of a registry that [Retry] uses.
 type RetryRegistry interface {

@@ -9,8 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// StoreValue uploads a value. Where that is impossible, the value is too large, as it was before there
-// were large values.
+// StoreValue uploads a value. Where that is impossible, the value is too large.
 func StoreValue(ctx context.Context, r registry.Registry, value registry.JSON) (large registry.LargeValue, err error) {
 	err = registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the registry does not implement registry.Values")
 	if values, ok := r.(registry.Values); ok {
@@ -18,7 +17,7 @@ func StoreValue(ctx context.Context, r registry.Registry, value registry.JSON) (
 	}
 	if errors.Is(err, registry.ErrUnsupported) {
 		err = registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldValueStore, Limit: new(uint64(registry.MaxJSONBytes)), Value: new(uint64(len(value)))},
-			"a value of %d bytes needs a cluster with storage format 3 and a --value-store: %v", len(value), err)
+			"a value of %d bytes needs a cluster with a --value-store: %v", len(value), err)
 	}
 	return large, err
 }

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -49,14 +48,11 @@ func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uin
 	return view
 }
 
-// ServedView returns the view that came with a record. The response to a write has none, and nor has
-// any response of an older node. It then returns what the record alone tells, with no phase for a
-// job that is either queued or running.
+// ServedView returns the view that came with a record. The response to a write has none. It then
+// returns what the record alone tells, with no phase for a job that is either queued or running.
 func ServedView(job *registry.ProcessRecord) registry.ProcessView {
 	if job.View != nil {
-		view := *job.View
-		view.Attempts = cmp.Or(view.Attempts, attempts(job, view.Holder != "")) // 0.4.0 omits it
-		return view
+		return *job.View
 	}
 	view := ViewOf(job, nil, 0)
 	if view.Phase != registry.PhaseFinished && view.Phase != registry.PhaseRunning && !heldUp(job) {
@@ -138,7 +134,7 @@ func suspensionWaits(parked *registry.Parking) (waits []registry.OpenWait) {
 	for _, eventType := range parked.EventTypes {
 		if eventType != rules.EventSignal {
 			waits = appendNamed(waits, AwaitsEvent, eventType)
-		} else if len(parked.Signals)+len(parked.Questions) == 0 { // an older worker or storage format
+		} else if len(parked.Signals)+len(parked.Questions) == 0 { // stored without names, as before format 4
 			waits = appendNamed(waits, AwaitsSignal, "")
 		}
 	}

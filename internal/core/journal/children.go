@@ -30,17 +30,5 @@ func Spawn(path Path, child *registry.ProcessRegistration, after Path, cleanup b
 	return &Entry{Kind: KindSpawn, Path: path, Child: child.ID, JobKind: child.Identity.Kind, Detached: child.Parent.Detached, After: after}
 }
 
-// DowngradeCompensating turns the compensating children among writes into cleanup children, which is all
-// that a cluster before storage format 4 can store. It reports whether there were any.
-func DowngradeCompensating(writes []Write) (changed bool) {
-	for _, w := range writes {
-		if w.Child != nil && w.Child.Parent.Compensating {
-			w.Child.Parent.Compensating = false
-			changed = true
-		}
-	}
-	return changed
-}
-
 // SpawnDeniedAdvice ends the message of a [rules.FailureSpawnDenied].
 const SpawnDeniedAdvice = "give the worker a token that may use the kinds of its children"

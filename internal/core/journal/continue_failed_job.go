@@ -36,8 +36,8 @@ type Plan struct {
 	RerunProblem *RerunProblem
 	// Unsafe is set if a plain continue might repeat or lose an effect.
 	Unsafe *Unsafe
-	// Tolerated is set instead if the job has no version and only causes began after a cause. Release
-	// 0.3.0 has continued such a job, so it gets a warning.
+	// Tolerated is set instead if the job has no version and only causes began after a cause. Such a
+	// job is continued with a warning.
 	Tolerated *Unsafe
 	// AfterChild is set if From names a child, to the first discarded step or child that began after its
 	// failure. That may have undone results which the child keeps.

@@ -294,8 +294,7 @@ func (r *Replay) FinishCounted(f *Frame, value registry.JSON) (e *Entry, abort f
 }
 
 // Shrink drops the duration, and then the details that keep counted steps aligned, the least important
-// first, so that a result which released versions could store still fits. It reports whether there
-// were any.
+// first, so that a result which fits without them can be stored. It reports whether there were any.
 func (e *Entry) Shrink() bool {
 	if e.TookMs != 0 || e.Details != nil {
 		e.TookMs, e.Details = 0, nil

@@ -42,7 +42,7 @@ func (j *Journal) Fingerprint() uint64 {
 }
 
 // NumbersKeys reports whether the idempotency keys of a question's sends include its number, given
-// its first round. The keys of a question that 0.3.0 could have asked must not change. Spec 9.3.
+// its first round. A question that 0.3.0 could have stored must keep its keys. Spec 9.3.
 func NumbersKeys(job *registry.ProcessRecord, first *Entry) bool {
 	p := first.Prompt
 	return job.Runs.HandlerVersion > 0 || p != nil && (p.Title != "" || p.Payload != nil || p.Validated)

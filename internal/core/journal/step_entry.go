@@ -183,7 +183,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	case KindTurns:
 		e.Name, key = reservedPrefix+string(e.Kind), fmt.Sprintf("%s%d.%d", keyTurns, e.FencingToken, e.Write)
 	case KindQuestion:
-		// Released versions of Answer look for this name.
+		// Answer finds a question by this name, as it does one of the deprecated Ask.
 		e.Name, key = rules.QuestionStep+e.Path.String(), fmt.Sprintf("%s%d:%s", keyQuestion, e.N, path)
 	case KindRetry:
 		e.Name, key = e.Path.String(), fmt.Sprintf("%s%d:%s", keyRetry, e.N, path)

@@ -53,6 +53,6 @@ type WorkflowFields struct {
 	// Digest identifies the arguments of a step or child, and the version of the worker.
 	Digest string `json:"digest,omitempty"`
 	// Items identifies the structs among the items of the Go maps around a step or child. It is no part
-	// of Digest, where workers of 0.5.0 would stop at any difference.
+	// of Digest, whose stored values must stay valid.
 	Items string `json:"items,omitempty"`
 }

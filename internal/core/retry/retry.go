@@ -68,10 +68,6 @@ func Sleep(ctx context.Context, wait time.Duration) bool {
 	}
 }
 
-// UpgradeInterval is how long a caller waits before it retries an optimized call that the cluster's
-// version did not support.
-const UpgradeInterval = time.Minute
-
 type vetoKey struct{}
 
 // WithVeto returns a context whose calls ask veto before each retry, and give up if it returns true.

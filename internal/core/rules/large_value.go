@@ -58,7 +58,7 @@ func ValidateValueLocation(at registry.ValueLocation) error {
 // LargeValueUnsupported is the error for a caller that would take a placeholder for the value.
 func LargeValueUnsupported(processID string) *registry.Error {
 	return registry.Errorf(registry.CodeUnsupported, registry.Fields{ProcessID: processID, Field: "large_value"},
-		"process `%s` has a value in the value store, which this caller cannot read: upgrade the client, and use package work, "+
+		"process `%s` has a value in the value store, which this caller cannot read: use package work, "+
 			"registry.WithLargeValues or the HTTP header Holdfast-Accept: large-values", processID)
 }
 

@@ -10,7 +10,8 @@ import (
 )
 
 // These values of identity.definition mark a lock that has a kind of its own, and a slot of a semaphore.
-// A lock without either has no mark, because released clients register it too.
+// A lock without either has no mark, because clients register it themselves too, and the
+// registrations must be equal.
 const (
 	lockDefinition = `"holdfast/lock"`
 	slotDefinition = `"holdfast/slot"`

@@ -9,8 +9,6 @@ import (
 
 // The limits of people who sign in with an ID token. Spec A27.
 const (
-	// PeopleFormat is the first storage format that has people and their groups.
-	PeopleFormat = 6
 	// PersonTokenMs is the longest that a person's stored token lasts.
 	PersonTokenMs = 15 * 60 * 1000
 	// MaxIDTokenAgeMs is how long an ID token is accepted after it was issued, whenever it expires.
@@ -30,11 +28,6 @@ var personName = regexp.MustCompile(`^oidc/[^/]+/.+$`)
 // IsPerson reports whether a caller, which may be nil, has signed in with an ID token.
 func IsPerson(caller *registry.Caller) bool {
 	return caller != nil && strings.HasPrefix(caller.Name, PersonPrefix)
-}
-
-// NamesPeople reports whether a full name is that of a person or a group.
-func NamesPeople(name string) bool {
-	return strings.HasPrefix(name, PersonPrefix) || strings.HasPrefix(name, GroupPrefix)
 }
 
 // ValidatePerson checks the full name of a person.

@@ -12,10 +12,6 @@ import (
 // FromEnd is the value of [registry.Continuation.From] that keeps every result.
 const FromEnd = "work.end"
 
-// RerunFormat is the first storage format that has [registry.BulkSpec.Rerun] and
-// [registry.PastLife.WorkflowStartedMs].
-const RerunFormat = 6
-
 // ValidateReason checks the reason that an operator gives for a repair.
 func ValidateReason(reason string) error {
 	return validateText("reason", reason, registry.MaxReasonBytes)

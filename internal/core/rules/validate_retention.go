@@ -9,7 +9,7 @@ import (
 
 // MinTrailingLogs is the number of entries that a Raft log always retains. With fewer, a follower whose
 // last response was lost could be sent a snapshot that is older than the end of its log, which
-// hashicorp/raft 1.7.3 does not survive. ADR 0059 has the argument.
+// hashicorp/raft does not survive. ADR 0059 has the argument.
 const MinTrailingLogs = 64
 
 // ValidateRetention checks a retention rule. Spec A29.
