@@ -252,8 +252,8 @@ func (c *Client) CompleteProcessLease(ctx context.Context, completion registry.P
 // One call waits only briefly, so a waiter repeats it with the place that it has returned.
 //
 // Errors: InvalidArgument (also if the name is the ID of a job), TooLarge, NotFound, Terminal,
-// AlreadyExists (another process has the ID of a slot), Overloaded, Unsupported (a temporary lock
-// needs storage format 7), and those of RegisterProcess.
+// AlreadyExists (another process has the ID of a slot), Overloaded, and those of
+// RegisterProcess.
 func (c *Client) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
 	return ask(ctx, c, "AcquireLock", wire.AcquireLockRequest(request), new(pb.AcquireLockResponse), wire.AcquireLockResult)
 }
@@ -333,7 +333,7 @@ func (c *Client) PruneTerminalProcesses(ctx context.Context, cutoffEpochMs uint6
 // match the filter. A zero status selects all finished processes. A process that changes during
 // the call may be skipped. A retry deletes and reports only the rest.
 //
-// Errors: InvalidArgument (the filter selects running processes), Unsupported.
+// Errors: InvalidArgument (the filter selects running processes).
 func (c *Client) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filter registry.ProcessListFilter) (registry.ProcessPruneReport, error) {
 	return ask(ctx, c, "PruneProcesses", wire.PruneProcessesRequest(cutoffEpochMs, filter), new(pb.PruneProcessesResponse), wire.PruneProcessesResult)
 }
@@ -341,15 +341,13 @@ func (c *Client) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filte
 // SetRetention sets the retention rule for a kind, replacing any existing one. It is
 // idempotent.
 //
-// Errors: InvalidArgument, TooLarge (too many rules), Unsupported.
+// Errors: InvalidArgument, TooLarge (too many rules).
 func (c *Client) SetRetention(ctx context.Context, rule registry.RetentionRule) error {
 	return c.call(ctx, "SetRetention", wire.SetRetentionRequest(rule), new(pb.SetRetentionResponse))
 }
 
 // RemoveRetention removes the retention rule for a kind, if any. Once it returns, that rule
 // deletes nothing more. It is idempotent.
-//
-// Errors: Unsupported.
 func (c *Client) RemoveRetention(ctx context.Context, kind string) error {
 	return c.call(ctx, "RemoveRetention", wire.RemoveRetentionRequest(kind), new(pb.RemoveRetentionResponse))
 }
@@ -380,17 +378,15 @@ func (c *Client) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) (r
 // RemoveSchedule removes the operator's override, so that the workers' spec applies again. If
 // no live worker declares the schedule, it is deleted, but its jobs are not. It is idempotent.
 //
-// Errors: InvalidArgument (workers declare the schedule and there is no override, so pause it
-// instead; or older workers submit its jobs themselves, which the call cannot stop).
+// Errors: InvalidArgument (workers declare the schedule and there is no override, so pause it instead).
 func (c *Client) RemoveSchedule(ctx context.Context, key registry.ScheduleKey) error {
 	return c.call(ctx, "RemoveSchedule", wire.RemoveScheduleRequest(key), new(pb.RemoveScheduleResponse))
 }
 
 // PauseSchedule stops creating jobs until ResumeSchedule is called. Runs that fall in the pause
-// are not backfilled. It cannot stop older workers that submit the jobs themselves;
-// [registry.ScheduleRecord.Problem] reports that. It is idempotent.
+// are not backfilled. It is idempotent.
 //
-// Errors: NotFound, InvalidArgument (only such workers have the schedule).
+// Errors: NotFound.
 func (c *Client) PauseSchedule(ctx context.Context, key registry.ScheduleKey, reason string) (registry.ScheduleRecord, error) {
 	return ask(ctx, c, "PauseSchedule", wire.PauseScheduleRequest(key, reason), new(pb.PauseScheduleResponse), wire.PauseScheduleResult)
 }
@@ -496,7 +492,7 @@ func (c *Client) RaiseBudget(ctx context.Context, processID string, add []regist
 // placeholder. A repeat changes nothing.
 //
 // Errors: InvalidArgument (also if an attached child is unfinished), TooLarge, NotFound, Fenced,
-// Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
+// Terminal, Busy (the job is to be canceled or abandoned).
 func (c *Client) ContinueAsNew(ctx context.Context, processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence) error {
 	return c.call(ctx, "ContinueAsNew", wire.ContinueAsNewRequest(processID, input, largeInput, fence), new(pb.ContinueAsNewResponse))
 }
@@ -506,7 +502,7 @@ func (c *Client) ContinueAsNew(ctx context.Context, processID string, input regi
 // changes nothing.
 //
 // Errors: InvalidArgument, TooLarge, AlreadyExists (the ID was used for another job or signal), Busy
-// (the holder is to be canceled or abandoned), QuotaExceeded, Unsupported.
+// (the holder is to be canceled or abandoned), QuotaExceeded.
 func (c *Client) SignalOrRegister(ctx context.Context, registration registry.ProcessRegistration, name string, value registry.JSON) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "SignalOrRegister", wire.SignalOrRegisterRequest(registration, name, value), new(pb.SignalOrRegisterResponse), wire.SignalOrRegisterResult)
 }
@@ -537,7 +533,7 @@ func (c *Client) PreviewContinue(ctx context.Context, processID string, how regi
 // CancelFailureHandler cancels the handler of a failed job if it is due, and otherwise does nothing.
 // Once the failure job exists, cancel that like any other job.
 //
-// Errors: InvalidArgument, NotFound, Unsupported (the storage format is too old).
+// Errors: InvalidArgument, NotFound.
 func (c *Client) CancelFailureHandler(ctx context.Context, processID string) error {
 	return c.call(ctx, "CancelFailureHandler", wire.CancelFailureHandlerRequest(processID), new(pb.CancelFailureHandlerResponse))
 }
@@ -604,7 +600,7 @@ func (c *Client) ListBulkRefusals(ctx context.Context, id uint64, page registry.
 // rejected items and applies the rest. If it returns one of the following errors, nothing was
 // applied.
 //
-// Errors: InvalidArgument, TooLarge, Unsupported.
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd) ([]registry.RefusedEnd, error) {
 	return ask(ctx, c, "FinishProcesses", wire.FinishProcessesRequest(ends), new(pb.FinishProcessesResponse), wire.FinishProcessesResult)
 }
@@ -613,7 +609,7 @@ func (c *Client) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd
 // for each. Unlike a batch it is not atomic. Every item has a replay key, so the call is safe to
 // repeat, and uses no client session.
 //
-// Errors: InvalidArgument, TooLarge, Unsupported.
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) AppendEvents(ctx context.Context, appends []registry.EventAppend) ([]registry.AppendedEvent, error) {
 	return ask(ctx, c, "AppendEvents", wire.AppendEventsRequest(appends), new(pb.AppendEventsResponse), wire.AppendEventsResult)
 }
@@ -621,7 +617,7 @@ func (c *Client) AppendEvents(ctx context.Context, appends []registry.EventAppen
 // SearchProcesses returns a sorted page of the matching processes, and their total count. Every
 // call scans all processes, so use [registry.Processes.ListProcesses] to iterate over them.
 //
-// Errors: InvalidArgument, TooLarge, Unsupported.
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) SearchProcesses(ctx context.Context, query registry.ProcessQuery, page registry.PageRequest) (registry.SearchResult, error) {
 	return ask(ctx, c, "SearchProcesses", wire.SearchProcessesRequest(query, page), new(pb.SearchProcessesResponse), wire.SearchProcessesResult)
 }
@@ -630,7 +626,7 @@ func (c *Client) SearchProcesses(ctx context.Context, query registry.ProcessQuer
 // [registry.MaxActivityMs], and 0 means that maximum. The statistics come from the memory of the node
 // that serves the call.
 //
-// Errors: InvalidArgument, Unsupported.
+// Errors: InvalidArgument.
 func (c *Client) Activity(ctx context.Context, spanMs uint64) (registry.Activity, error) {
 	return ask(ctx, c, "Activity", wire.ActivityRequest(spanMs), new(pb.ActivityResponse), wire.ActivityResult)
 }
@@ -639,7 +635,7 @@ func (c *Client) Activity(ctx context.Context, spanMs uint64) (registry.Activity
 // process, or have called within the last 90 seconds. A caller that is restricted to some kinds
 // sees only those kinds and their workers.
 //
-// Errors: InvalidArgument, TooLarge, Unsupported.
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) ListWorkers(ctx context.Context, query registry.WorkerQuery) (registry.WorkerList, error) {
 	return ask(ctx, c, "ListWorkers", wire.ListWorkersRequest(query), new(pb.ListWorkersResponse), wire.ListWorkersResult)
 }
@@ -647,7 +643,7 @@ func (c *Client) ListWorkers(ctx context.Context, query registry.WorkerQuery) (r
 // ReportWorker is a heartbeat that adds details to a worker's entry in the list. It is optional,
 // writes nothing to the log, and has no effect on dispatch. Repeat it every 15 seconds.
 //
-// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader, Unsupported.
+// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader.
 func (c *Client) ReportWorker(ctx context.Context, report registry.WorkerReport) error {
 	return c.call(ctx, "ReportWorker", wire.ReportWorkerRequest(report), new(pb.ReportWorkerResponse))
 }
@@ -655,14 +651,14 @@ func (c *Client) ReportWorker(ctx context.Context, report registry.WorkerReport)
 // RegisterArchive registers the cluster's only archive, and appends the processes that have
 // finished already to its backlog. Repeating it with the same ID appends them again.
 //
-// Errors: AlreadyExists (another archive is registered), InvalidArgument, TooLarge, Unsupported.
+// Errors: AlreadyExists (another archive is registered), InvalidArgument, TooLarge.
 func (c *Client) RegisterArchive(ctx context.Context, id string, description string) error {
 	return c.call(ctx, "RegisterArchive", wire.RegisterArchiveRequest(id, description), new(pb.RegisterArchiveResponse))
 }
 
 // DropArchive unregisters the archive and discards its backlog. It is idempotent.
 //
-// Errors: InvalidArgument, Unsupported.
+// Errors: InvalidArgument.
 func (c *Client) DropArchive(ctx context.Context, id string) error {
 	return c.call(ctx, "DropArchive", wire.DropArchiveRequest(id), new(pb.DropArchiveResponse))
 }
@@ -684,7 +680,7 @@ func (c *Client) ReadBacklog(ctx context.Context, after registry.ArchiveCursor, 
 // has stored from the backlog. It is idempotent.
 //
 // Errors: NotFound (this archive is not registered), Busy (another holder has the lease),
-// InvalidArgument (the cursor is not in the backlog), TooLarge, Unsupported.
+// InvalidArgument (the cursor is not in the backlog), TooLarge.
 func (c *Client) AdvanceArchive(ctx context.Context, progress registry.ArchiveProgress) error {
 	return c.call(ctx, "AdvanceArchive", wire.AdvanceArchiveRequest(progress), new(pb.AdvanceArchiveResponse))
 }
@@ -693,14 +689,14 @@ func (c *Client) AdvanceArchive(ctx context.Context, progress registry.ArchivePr
 // necessary.
 //
 // Errors: Busy (another holder has the lease), AlreadyExists (the outbox belongs to another
-// database), InvalidArgument, PermissionDenied, TooLarge, Unsupported.
+// database), InvalidArgument, PermissionDenied, TooLarge.
 func (c *Client) AcquireOutbox(ctx context.Context, claim registry.OutboxClaim) (registry.OutboxLease, error) {
 	return ask(ctx, c, "AcquireOutbox", wire.AcquireOutboxRequest(claim), new(pb.AcquireOutboxResponse), wire.AcquireOutboxResult)
 }
 
 // DeliverOutbox renews the lease, applies rows, and returns a receipt for each. It is idempotent.
 //
-// Errors: Fenced, InvalidArgument, PermissionDenied, TooLarge, Unsupported.
+// Errors: Fenced, InvalidArgument, PermissionDenied, TooLarge.
 func (c *Client) DeliverOutbox(ctx context.Context, delivery registry.OutboxDelivery) ([]registry.OutboxReceipt, error) {
 	return ask(ctx, c, "DeliverOutbox", wire.DeliverOutboxRequest(delivery), new(pb.DeliverOutboxResponse), wire.DeliverOutboxResult)
 }
@@ -720,7 +716,7 @@ func (c *Client) ListOutboxes(ctx context.Context) ([]registry.Outbox, error) {
 
 // DropOutbox removes an outbox with its receipts. It is idempotent.
 //
-// Errors: Busy (a relay has the lease), InvalidArgument, Unsupported.
+// Errors: Busy (a relay has the lease), InvalidArgument.
 func (c *Client) DropOutbox(ctx context.Context, name string) error {
 	return c.call(ctx, "DropOutbox", wire.DropOutboxRequest(name), new(pb.DropOutboxResponse))
 }
@@ -756,9 +752,9 @@ func (c *Client) AddMember(ctx context.Context, id string, addr string, force bo
 	return c.call(ctx, "AddMember", wire.AddMemberRequest(id, addr, force), new(pb.AddMemberResponse))
 }
 
-// AddStandby adds a node that was started in join mode as a standby, and waits until it has every
-// write that preceded the call. Calling it again resumes an interrupted attempt, or updates the
-// address. A standby never becomes a voter, nor another member a standby. It needs storage format 7.
+// AddStandby adds a node that was started in join mode as a standby, and waits until it has
+// every write that preceded the call. Calling it again resumes an interrupted attempt, or
+// updates the address. A standby never becomes a voter, nor another member a standby.
 //
 // Errors: InvalidArgument, Unsupported, NotLeader, OutcomeUnknown.
 func (c *Client) AddStandby(ctx context.Context, id string, addr string) error {
@@ -836,7 +832,7 @@ func (c *Client) ListTokens(ctx context.Context) ([]registry.Token, error) {
 // RevokePerson rejects the ID tokens that have been issued to a person so far, and deletes the
 // person's stored tokens. With block, it also rejects future ID tokens. It never lifts a block.
 //
-// Errors: InvalidArgument, Overloaded (too many revocations), Unsupported, OutcomeUnknown.
+// Errors: InvalidArgument, Overloaded (too many revocations), OutcomeUnknown.
 func (c *Client) RevokePerson(ctx context.Context, person string, block bool) error {
 	return c.call(ctx, "RevokePerson", wire.RevokePersonRequest(person, block), new(pb.RevokePersonResponse))
 }

@@ -55,9 +55,9 @@ type Admin interface {
 // Standbys is the API for adding a standby: a member that receives the log, but never votes, leads or
 // counts toward a quorum. Implementations are safe for concurrent use.
 type Standbys interface {
-	// AddStandby adds a node that was started in join mode as a standby, and waits until it has every
-	// write that preceded the call. Calling it again resumes an interrupted attempt, or updates the
-	// address. A standby never becomes a voter, nor another member a standby. It needs storage format 7.
+	// AddStandby adds a node that was started in join mode as a standby, and waits until it has
+	// every write that preceded the call. Calling it again resumes an interrupted attempt, or
+	// updates the address. A standby never becomes a voter, nor another member a standby.
 	//
 	// Errors: InvalidArgument, Unsupported, NotLeader, OutcomeUnknown.
 	AddStandby(ctx context.Context, id, addr string) error
@@ -248,7 +248,7 @@ type NodeStatus struct {
 	// Missing describes writes that clients have observed and the cluster has lost.
 	Missing MissingWrites `json:"missing,omitzero"`
 	// Word is the history ID of the node's state; see [Position]. If two nodes report different
-	// IDs, either their histories have diverged or one is lagging. It is 0 in storage format 1.
+	// IDs, either their histories have diverged or one is lagging.
 	Word uint64 `json:"word,omitempty"`
 	// Start identifies this run of the node: a start count times 2^20, plus a random number.
 	Start uint64 `json:"start,omitempty"`
@@ -257,16 +257,14 @@ type NodeStatus struct {
 	// Alarm is the latest alarm that the node raised in the past day, even before a restart. It is
 	// zero if there was none. Alarms that have a [Finding] of their own are omitted.
 	Alarm Alarm `json:"alarm,omitzero"`
-	// TZData is the version of the node's time zone database, such as "2026f". Releases up to 0.2.0
-	// do not report it.
+	// TZData is the version of the node's time zone database, such as "2026f".
 	TZData string `json:"tzdata,omitempty"`
 	// Snapshotting reports that the node is taking a snapshot of its state, or is about to.
 	Snapshotting bool `json:"snapshotting,omitempty"`
 	// DiskShortBytes is how much more disk space the node needs to space its snapshots by their
 	// size. It is 0 if the node has enough.
 	DiskShortBytes uint64 `json:"disk_short_bytes,omitempty"`
-	// FirstLogIndex is where the node's log begins, or 0 if it is empty. Releases up to 0.5.0 do not
-	// report it.
+	// FirstLogIndex is where the node's log begins, or 0 if it is empty.
 	FirstLogIndex uint64 `json:"first_log_index,omitempty"`
 	// YoungestDeletedMs is the age of the youngest process that the node has deleted to make room in
 	// the last hour, or 0 if there is none; see [RetentionRule.WhenFullAfterMs].

@@ -3,19 +3,19 @@ package registry
 import "context"
 
 // Archiving delivers every finished process to an external store, such as the SQL database of
-// `holdfast archive run`. While an archive is registered, each finish is appended to a backlog, which
-// retains it, even if its process is deleted or continued, until the archive has stored it. It needs
-// storage format 3. Implementations are safe for concurrent use. See spec 12.
+// `holdfast archive run`. While an archive is registered, each finish is appended to a backlog,
+// which retains it, even if its process is deleted or continued, until the archive has stored it.
+// Implementations are safe for concurrent use. See spec 12.
 type Archiving interface {
 	// RegisterArchive registers the cluster's only archive, and appends the processes that have
 	// finished already to its backlog. Repeating it with the same ID appends them again.
 	//
-	// Errors: AlreadyExists (another archive is registered), InvalidArgument, TooLarge, Unsupported.
+	// Errors: AlreadyExists (another archive is registered), InvalidArgument, TooLarge.
 	RegisterArchive(ctx context.Context, id, description string) error
 
 	// DropArchive unregisters the archive and discards its backlog. It is idempotent.
 	//
-	// Errors: InvalidArgument, Unsupported.
+	// Errors: InvalidArgument.
 	DropArchive(ctx context.Context, id string) error
 
 	// GetArchive returns the archive. Its ID is empty if none is registered.
@@ -31,7 +31,7 @@ type Archiving interface {
 	// has stored from the backlog. It is idempotent.
 	//
 	// Errors: NotFound (this archive is not registered), Busy (another holder has the lease),
-	// InvalidArgument (the cursor is not in the backlog), TooLarge, Unsupported.
+	// InvalidArgument (the cursor is not in the backlog), TooLarge.
 	AdvanceArchive(ctx context.Context, progress ArchiveProgress) error
 }
 
@@ -100,7 +100,7 @@ type Finish struct {
 	// ends before the last event.
 	Events []ProcessEvent
 	More   bool
-	// AsNew means that the generation continued as new. Record shows it as completed, for archivers of
-	// 0.3.0, and a page without Record does not set it.
+	// AsNew means that the generation continued as new. Record shows it as completed, and a page
+	// without Record does not set it.
 	AsNew bool
 }

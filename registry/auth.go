@@ -20,8 +20,7 @@ const (
 	RoleApp Role = 3
 	// RoleSession may read, signal and cancel the processes for which its scope has a handle grant.
 	RoleSession Role = 4
-	// RoleSubmitter may submit, signal and read jobs, but not run or cancel them. A token of this
-	// role or of the following ones needs storage format 4.
+	// RoleSubmitter may submit, signal and read jobs, but not run or cancel them.
 	RoleSubmitter Role = 5
 	// RoleMonitor may read metrics, the cluster's status and the list of workers, but no process.
 	RoleMonitor Role = 6
@@ -29,7 +28,7 @@ const (
 	RoleArchiver Role = 7
 	// RoleBackup may save backups, which contain every process.
 	RoleBackup Role = 8
-	// RoleApprover may list and answer questions, but not read their jobs. It needs storage format 5.
+	// RoleApprover may list and answer questions, but not read their jobs.
 	RoleApprover Role = 9
 )
 
@@ -54,8 +53,7 @@ type Tokens interface {
 	// not stored and cannot be retrieved again. A caller with [RoleApp] may create only
 	// [RoleSession] tokens, which cannot outlive its own token or cover other kinds.
 	//
-	// Errors: InvalidArgument, PermissionDenied, Overloaded (too many tokens), Unsupported (the
-	// storage format is too old), OutcomeUnknown.
+	// Errors: InvalidArgument, PermissionDenied, Overloaded (too many tokens), OutcomeUnknown.
 	CreateToken(ctx context.Context, request TokenRequest) (secret string, token Token, err error)
 	// RevokeToken revokes a token and the session tokens created with it. Once it returns, no write is
 	// accepted with them. It is idempotent: revoking an unknown token is not an error. For a person's
@@ -79,18 +77,17 @@ type TokenRequest struct {
 	// when you rotate a token.
 	Name string `json:"name"`
 	Role Role   `json:"role"`
-	// Kinds restricts [RoleApp], [RoleSubmitter], [RoleApprover], [RoleObserver] and [RoleSession] to
-	// processes of these kinds, and of those that begin with one of KindPrefixes. Each list has at most
-	// [MaxClaimKinds] entries. If both are empty, the token covers all kinds that its creator may use.
-	// Prefixes and restricted observers need storage format 4.
+	// Kinds restricts [RoleApp], [RoleSubmitter], [RoleApprover], [RoleObserver] and [RoleSession]
+	// to processes of these kinds, and of those that begin with one of KindPrefixes. Each list has
+	// at most [MaxClaimKinds] entries. If both are empty, the token covers all kinds that its
+	// creator may use.
 	Kinds        []string `json:"kinds,omitempty"`
 	KindPrefixes []string `json:"kind_prefixes,omitempty"`
 	// Scope is the session scope of a [RoleSession] token.
 	Scope *SessionScope `json:"scope,omitempty"`
 	// TTLMs is how long the token is valid, at most [MaxTokenTTLMs].
 	TTLMs uint64 `json:"ttl_ms"`
-	// Outbox lets a [RoleSubmitter] or [RoleApp] token run the relay of this outbox. It needs storage
-	// format 4.
+	// Outbox lets a [RoleSubmitter] or [RoleApp] token run the relay of this outbox.
 	Outbox string `json:"outbox,omitempty"`
 }
 

@@ -9,7 +9,7 @@ type Appender interface {
 	// for each. Unlike a batch it is not atomic. Every item has a replay key, so the call is safe to
 	// repeat, and uses no client session.
 	//
-	// Errors: InvalidArgument, TooLarge, Unsupported.
+	// Errors: InvalidArgument, TooLarge.
 	AppendEvents(ctx context.Context, appends []EventAppend) ([]AppendedEvent, error)
 }
 

@@ -10,7 +10,7 @@ type Finisher interface {
 	// rejected items and applies the rest. If it returns one of the following errors, nothing was
 	// applied.
 	//
-	// Errors: InvalidArgument, TooLarge, Unsupported.
+	// Errors: InvalidArgument, TooLarge.
 	FinishProcesses(ctx context.Context, ends []ProcessEnd) ([]RefusedEnd, error)
 }
 

@@ -41,7 +41,7 @@ type BudgetStatus struct {
 	Exhausted bool `form:"exhausted,omitempty"`
 	Cancel    bool `form:"cancel,omitempty"`
 	Locked    bool `form:"locked,omitempty"`
-	// Raises lists the latest raises, newest last. They are recorded from storage format 5.
+	// Raises lists the latest raises, newest last. Those made before storage format 5 are missing.
 	Raises []BudgetRaise `form:"raises,omitempty"`
 }
 

@@ -5,8 +5,6 @@ import "context"
 // Bulks manages bulk operations, which apply an action once to every process that matches a filter.
 // The cluster runs them in the background, so they survive leader changes and do not need the
 // caller to stay connected. Implementations are safe for concurrent use. See spec A33.
-//
-// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Bulks interface {
 	// StartBulk creates a bulk operation and returns it. A retry without a [SessionStamp] starts a
 	// second one.
@@ -90,8 +88,7 @@ type BulkSpec struct {
 	Reason      string `codec:"5,omitempty"`
 	// OverMs spreads the changes evenly over this duration, at most [MaxDelayMs].
 	OverMs uint64 `codec:"6,omitempty"`
-	// Rerun is as in [Continuation]. A process is skipped unless every name matches. It needs storage
-	// format 6.
+	// Rerun is as in [Continuation]. A process is skipped unless every name matches.
 	Rerun *Rerun `codec:"7,omitempty,format=6"`
 }
 

@@ -43,9 +43,9 @@ type AnswerInfo struct {
 	LastContactMs uint64
 	// ClusterID is empty if the node belongs to no cluster.
 	ClusterID string
-	// Word is the history ID of the state; see [Position]. It is 0 in storage format 1.
+	// Word is the history ID of the state; see [Position].
 	Word uint64
-	// MembersHash changes when the addresses of the members do. It is 0 if the node is older than 0.7.0.
+	// MembersHash changes when the addresses of the members do.
 	MembersHash uint32
 }
 
@@ -79,8 +79,8 @@ type CallOptions struct {
 	// this field; clients send the information automatically.
 	Seen *Seen
 	// BackupFormat is the newest storage format that the caller of SaveBackup reads. If it is 0 or
-	// older than the cluster's format, a backup of format 3 or later comes in a wrapper that every
-	// version can verify. A version that reads the format restores both forms.
+	// older than the cluster's format, the backup comes in a wrapper that every version can verify.
+	// A version that reads the format restores both forms.
 	BackupFormat uint32
 	// LargeValues is set by [WithLargeValues].
 	LargeValues bool

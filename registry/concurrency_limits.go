@@ -6,8 +6,6 @@ import "context"
 // work [Queue.ClaimNext] dispatches under a key. A concurrency slot is a live lease, so a dead
 // worker's slots are freed with its leases. Implementations are safe for concurrent use. See spec
 // A31.
-//
-// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Limits interface {
 	// SetLimit sets or replaces the limit of a key or prefix. It affects neither running work nor a
 	// pause, and keeps the caps that are nil in limit. It is idempotent.
@@ -82,21 +80,20 @@ type Limit struct {
 	Starts uint64 `codec:"2,omitempty" json:"starts,omitempty"`
 	PerMs  uint64 `codec:"3,omitempty" json:"per_ms,omitempty"`
 	// Unfinished and Bytes are the key's share of the state: caps on the number and the size of its
-	// unfinished processes. A registration beyond either fails with QuotaExceeded, unless a schedule
-	// or a started process has caused it. 0 means no cap. Nil keeps the stored cap, and a key without
-	// one inherits it from the longest prefix that has one. Both need storage format 4.
+	// unfinished processes. A registration beyond either fails with QuotaExceeded, unless a
+	// schedule or a started process has caused it. 0 means no cap. Nil keeps the stored cap, and a
+	// key without one inherits it from the longest prefix that has one.
 	Unfinished *uint64 `codec:"4,omitempty,format=4" json:"unfinished,omitempty"`
 	Bytes      *uint64 `codec:"5,omitempty,format=4" json:"bytes,omitempty"`
-	// UnitRates limits the units that steps with the key use. PausableBy has the kinds whose steps may
-	// pause the key with a token that is restricted to kinds. Both are kept and inherited like the caps,
-	// an empty list means none, and they need storage format 4.
+	// UnitRates limits the units that steps with the key use. PausableBy has the kinds whose steps
+	// may pause the key with a token that is restricted to kinds. Both are kept and inherited like
+	// the caps, and an empty list means none.
 	UnitRates  *UnitRates `codec:"6,omitempty,format=4" json:"unit_rates,omitempty"`
 	PausableBy *KindList  `codec:"7,omitempty,format=4" json:"pausable_by,omitempty"`
 
 	// KeepRunning and KeepRate make [Limits.SetLimit] ignore Running, or Starts and PerMs, and keep
 	// what applies to the target: its own limit, or else that of its longest prefix. Unlike a read
-	// followed by a write, that cannot undo a concurrent change. They need storage format 4, and are
-	// not stored.
+	// followed by a write, that cannot undo a concurrent change. They are not stored.
 	KeepRunning bool `codec:"-" json:"keep_running,omitempty"`
 	KeepRate    bool `codec:"-" json:"keep_rate,omitempty"`
 	// KeepOtherUnits does the same for the units that UnitRates does not name. An Amount of 0 then

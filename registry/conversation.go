@@ -2,15 +2,15 @@ package registry
 
 import "context"
 
-// Conversations has the calls for jobs that read signals for a long time. They need storage format 4.
-// Implementations are safe for concurrent use. See spec 15.
+// Conversations has the calls for jobs that read signals for a long time. Implementations are safe
+// for concurrent use. See spec 15.
 type Conversations interface {
 	// ContinueAsNew replaces a leased job with a new generation that has another input and only the
 	// unread signals, and releases the lease. largeInput is the input's value, if input is only its
 	// placeholder. A repeat changes nothing.
 	//
 	// Errors: InvalidArgument (also if an attached child is unfinished), TooLarge, NotFound, Fenced,
-	// Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
+	// Terminal, Busy (the job is to be canceled or abandoned).
 	ContinueAsNew(ctx context.Context, processID string, input JSON, largeInput *LargeValue, fence Fence) error
 
 	// SignalOrRegister sends a signal to the job that holds the registration's unique key, or registers
@@ -18,7 +18,7 @@ type Conversations interface {
 	// changes nothing.
 	//
 	// Errors: InvalidArgument, TooLarge, AlreadyExists (the ID was used for another job or signal), Busy
-	// (the holder is to be canceled or abandoned), QuotaExceeded, Unsupported.
+	// (the holder is to be canceled or abandoned), QuotaExceeded.
 	SignalOrRegister(ctx context.Context, registration ProcessRegistration, name string, value JSON) (ProcessRecord, error)
 }
 

@@ -30,7 +30,7 @@ type ProcessEvent struct {
 	OccurredAtMs uint64         `codec:"5,omitempty"`
 	// Large is the result of the step or process, if the payload has only its placeholder.
 	Large *LargeValue `codec:"6,omitempty,format=3"`
-	// By is who has answered a question with this event. It is set from storage format 4.
+	// By is who has answered a question with this event. Events that were stored before format 4 lack it.
 	By *Author `codec:"7,omitempty,format=4"`
 }
 

@@ -8,7 +8,7 @@ type FailureHandlers interface {
 	// CancelFailureHandler cancels the handler of a failed job if it is due, and otherwise does nothing.
 	// Once the failure job exists, cancel that like any other job.
 	//
-	// Errors: InvalidArgument, NotFound, Unsupported (the storage format is too old).
+	// Errors: InvalidArgument, NotFound.
 	CancelFailureHandler(ctx context.Context, processID string) error
 }
 

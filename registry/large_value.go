@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// Values stores JSON that is too large for the state machine. It needs storage format 3, and a value
-// store on the nodes. Implementations are safe for concurrent use. See spec 11.
+// Values stores JSON that is too large for the state machine. It needs a value store on the nodes.
+// Implementations are safe for concurrent use. See spec 11.
 type Values interface {
 	// StoreValue makes a value durable. The result has a receipt, with which one write can give the
 	// value to a process. If that write fails with NotFound for the field [FieldReceipt], the upload

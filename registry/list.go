@@ -121,12 +121,10 @@ type ProcessListFilter struct {
 	// Roots omits the processes that another one caused, except detached children and the copies
 	// that `holdfast job retry` makes of unsuccessful processes.
 	Roots bool `codec:"15,omitempty,format=3"`
-	// HandlerVersion matches [ProcessRuns.HandlerVersion], from 0 to 1,000. A job that no handler has
-	// begun does not match 0, because it will take the version of its first worker. A node of 0.3.0
-	// rejects it with Unsupported.
+	// HandlerVersion matches [ProcessRuns.HandlerVersion], from 0 to 1,000. A job that no handler
+	// has begun does not match 0, because it will take the version of its first worker.
 	HandlerVersion *uint32 `codec:"16,omitempty,format=4"`
-	// Key matches the serial, unique or debounce key, or one of the limit keys. A node of 0.4.0
-	// rejects it with Unsupported.
+	// Key matches the serial, unique or debounce key, or one of the limit keys.
 	Key string `codec:"17,omitempty,format=5"`
 }
 

@@ -10,8 +10,8 @@ type Locks interface {
 	// One call waits only briefly, so a waiter repeats it with the place that it has returned.
 	//
 	// Errors: InvalidArgument (also if the name is the ID of a job), TooLarge, NotFound, Terminal,
-	// AlreadyExists (another process has the ID of a slot), Overloaded, Unsupported (a temporary lock
-	// needs storage format 7), and those of RegisterProcess.
+	// AlreadyExists (another process has the ID of a slot), Overloaded, and those of
+	// RegisterProcess.
 	AcquireLock(ctx context.Context, request LockRequest) (LockOutcome, error)
 
 	// ListLocks returns a page of locks with their holders and waiters, by name ascending. It also lists

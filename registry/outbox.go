@@ -2,20 +2,20 @@ package registry
 
 import "context"
 
-// Outboxes delivers the rows of an application's transactional outbox exactly once. Applications use it
-// through `holdfast outbox run` or package worksql. It needs storage format 4. Implementations are safe
-// for concurrent use. See spec 14.
+// Outboxes delivers the rows of an application's transactional outbox exactly once. Applications
+// use it through `holdfast outbox run` or package worksql. Implementations are safe for concurrent
+// use. See spec 14.
 type Outboxes interface {
 	// AcquireOutbox grants the lease of an outbox with a new fencing token, and creates the outbox if
 	// necessary.
 	//
 	// Errors: Busy (another holder has the lease), AlreadyExists (the outbox belongs to another
-	// database), InvalidArgument, PermissionDenied, TooLarge, Unsupported.
+	// database), InvalidArgument, PermissionDenied, TooLarge.
 	AcquireOutbox(ctx context.Context, claim OutboxClaim) (OutboxLease, error)
 
 	// DeliverOutbox renews the lease, applies rows, and returns a receipt for each. It is idempotent.
 	//
-	// Errors: Fenced, InvalidArgument, PermissionDenied, TooLarge, Unsupported.
+	// Errors: Fenced, InvalidArgument, PermissionDenied, TooLarge.
 	DeliverOutbox(ctx context.Context, delivery OutboxDelivery) ([]OutboxReceipt, error)
 
 	// NeededSteps returns the keys of those steps whose stored results a job may still read. name is
@@ -29,7 +29,7 @@ type Outboxes interface {
 
 	// DropOutbox removes an outbox with its receipts. It is idempotent.
 	//
-	// Errors: Busy (a relay has the lease), InvalidArgument, Unsupported.
+	// Errors: Busy (a relay has the lease), InvalidArgument.
 	DropOutbox(ctx context.Context, name string) error
 }
 

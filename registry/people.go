@@ -2,13 +2,13 @@ package registry
 
 import "context"
 
-// People revokes the access of people who sign in with an ID token of OpenID Connect. A person's name
-// has the form "oidc/ALIAS/NAME". It needs storage format 6. Implementations are safe for concurrent use.
+// People revokes the access of people who sign in with an ID token of OpenID Connect. A person's
+// name has the form "oidc/ALIAS/NAME". Implementations are safe for concurrent use.
 type People interface {
 	// RevokePerson rejects the ID tokens that have been issued to a person so far, and deletes the
 	// person's stored tokens. With block, it also rejects future ID tokens. It never lifts a block.
 	//
-	// Errors: InvalidArgument, Overloaded (too many revocations), Unsupported, OutcomeUnknown.
+	// Errors: InvalidArgument, Overloaded (too many revocations), OutcomeUnknown.
 	RevokePerson(ctx context.Context, person string, block bool) error
 	// UnblockPerson accepts the ID tokens that are issued to a blocked person from now on. It does
 	// nothing if the person is not blocked.

@@ -5,8 +5,6 @@ import "context"
 // Permits admits the steps of jobs under [Limits] and budgets. A permit is the right to run a step's
 // function once. It belongs to the job's lease, and the journal entry of the run settles it.
 // Implementations are safe for concurrent use. See spec 13.
-//
-// The writes return Unsupported if the cluster's version or storage format is too old.
 type Permits interface {
 	// AcquirePermits asks for up to [MaxPermits] permits, and returns their statuses in the same order.
 	// It is idempotent, and writes nothing for a request that is still waiting.

@@ -5,8 +5,6 @@ import "context"
 // Lives continues or restarts a process that finished unsuccessfully. The process keeps its ID and
 // starts a new generation (a "life" in identifiers), by default with the results of its completed
 // steps. Implementations are safe for concurrent use. See spec A32.
-//
-// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Lives interface {
 	// ContinueProcess starts the next generation of a process, after doing the same for each child
 	// whose failure caused it to fail.
@@ -39,7 +37,6 @@ type Continuation struct {
 	// Reason is a human-readable note of at most [MaxReasonBytes].
 	Reason string `json:"reason,omitempty"`
 	// Rerun names calls of a workflow to run again. It excludes Restart, and any From but "work.end".
-	// A node of 0.5.0 or earlier returns Unsupported.
 	Rerun *Rerun `json:"rerun,omitempty"`
 }
 
@@ -81,7 +78,7 @@ type ContinuePreview struct {
 	// NotBeforeMs is when the process would become ready, on the cluster clock, if it finished
 	// before its delay had elapsed. 0 means immediately.
 	NotBeforeMs uint64 `json:"not_before_ms,omitempty"`
-	// Plan is nil if the leader runs 0.5.0 or earlier.
+	// Plan says what the continue would keep, discard and run again.
 	Plan *ContinuePlan `json:"plan,omitempty"`
 }
 
@@ -135,13 +132,14 @@ type PastLife struct {
 	// derived: the job's first generation, or the latest one started with From or Restart. It is 0
 	// if the job was continued before the cluster used storage format 3.
 	Epoch uint64 `codec:"11,omitempty,format=3" form:"epoch,omitempty"`
-	// IntactTrace is the sequence, in the next generation, of the last kept event up to which the job's
-	// trace, or a workflow's order of turns, has lost nothing. It is 0 before storage format 4. See spec 9.11.
+	// IntactTrace is the sequence, in the next generation, of the last kept event up to which the
+	// job's trace, or a workflow's order of turns, has lost nothing. It is 0 if the job was
+	// continued before storage format 4. See spec 9.11.
 	IntactTrace uint64 `codec:"12,omitempty,format=4" form:"intact_trace,omitempty"`
 	// AsNew means that its handler called [Conversations.ContinueAsNew]. It never finished, so State is
 	// running, and Epoch is one more than its own.
 	AsNew bool `codec:"13,omitempty,format=4" form:"as_new,omitempty"`
-	// WorkflowStartedMs is the start time that a workflow keeps although a [Rerun] has discarded all of
-	// its turns. A later continue may pass it on. It is 0 before storage format 6.
+	// WorkflowStartedMs is the start time that a workflow keeps although a [Rerun] has discarded
+	// all of its turns. A later continue may pass it on.
 	WorkflowStartedMs uint64 `codec:"14,omitempty,format=6" form:"workflow_started_ms,omitempty"`
 }

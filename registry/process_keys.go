@@ -10,8 +10,8 @@ const (
 )
 
 // UniqueKey allows at most one unfinished process of a kind with this key. A registration that
-// finds the key taken is merged into its holder: it creates nothing and returns that process. It
-// needs storage format 3. See spec A35.
+// finds the key taken is merged into its holder: it creates nothing and returns that process. See
+// spec A35.
 type UniqueKey struct {
 	Key string `codec:"1,omitempty" form:"key"`
 	// UntilStarted frees the key as soon as the process is leased or started.
@@ -20,7 +20,7 @@ type UniqueKey struct {
 
 // DebounceKey delays a process until no registration of its kind has had this key for PeriodMs.
 // Until the process is leased or started, such a registration is merged into it: it replaces the
-// input and returns the process. It needs storage format 3. See spec A35.
+// input and returns the process. See spec A35.
 type DebounceKey struct {
 	Key      string `codec:"1,omitempty" form:"key"`
 	PeriodMs uint64 `codec:"2,omitempty" form:"period_ms"`
@@ -30,7 +30,7 @@ type DebounceKey struct {
 
 // SerialKey makes [Queue.ClaimNext] dispatch the processes with this key one at a time, in the
 // order of their registration, whatever their kind. Each waits until the one before it has finished
-// and has no live lease. It needs storage format 3. See spec A35.
+// and has no live lease. See spec A35.
 type SerialKey struct {
 	Key string `codec:"1,omitempty" form:"key"`
 }

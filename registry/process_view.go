@@ -14,8 +14,7 @@ type ProcessView struct {
 	Progress JSON `form:"progress,omitempty"`
 	// RanOnce means that an at-most-once step has started in the process or in a descendant, in any generation.
 	RanOnce bool `form:"ran_once,omitempty"`
-	// Attempts counts the failed attempts and the one after them, but no wake-ups. A node of 0.4.0
-	// omits this and the following fields.
+	// Attempts counts the failed attempts and the one after them, but no wake-ups.
 	Attempts uint64 `form:"attempts,omitempty"`
 	// Failing names the newest failure that an unfinished process has not recovered from: "attempt"
 	// for [ProcessRuns.LastFailure], or "step" for the last of [ProcessRuns.FailingSteps].
@@ -25,7 +24,7 @@ type ProcessView struct {
 	// Blocking means that the process is such a holder.
 	Blocking bool `form:"blocking,omitempty"`
 	// Lock means that the process is a lock or a slot, and not a job. Until it has finished, Holder
-	// alone tells its state. A node of 0.6.0 omits it.
+	// alone tells its state.
 	Lock bool `form:"lock,omitempty"`
 }
 
@@ -71,7 +70,7 @@ type OpenWait struct {
 }
 
 // WithView returns a context in which GetProcess, the process listings and SearchProcesses fill in
-// [ProcessRecord.View]. An older cluster leaves it nil.
+// [ProcessRecord.View].
 func WithView(ctx context.Context) context.Context {
 	options := OptionsFrom(ctx)
 	options.View = true

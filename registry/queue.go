@@ -81,26 +81,23 @@ type ClaimNextRequest struct {
 	// WaitMs is how long to wait for a ready process, at most [MaxClaimWaitMs].
 	WaitMs uint64 `json:"wait_ms,omitempty"`
 	// Start also records the first start of each [Rerunnable] process, as
-	// [Processes.RecordFirstStarted] would, unless its cancellation has been requested. An older
-	// cluster returns Unsupported.
+	// [Processes.RecordFirstStarted] would, unless its cancellation has been requested.
 	Start bool `json:"start,omitempty"`
-	// Prefetch is how many of the Limit processes the caller cannot start at once. For those, the claim
-	// stops at the first process that a short delay or the caller's death could harm: see spec 5.33. It
-	// needs storage format 3, and excludes WaitMs.
+	// Prefetch is how many of the Limit processes the caller cannot start at once. For those, the
+	// claim stops at the first process that a short delay or the caller's death could harm: see
+	// spec 5.33. It excludes WaitMs.
 	Prefetch int `json:"prefetch,omitempty"`
-	// HandlerVersions has the caller's version for some of Kinds, each at most once. A process
-	// with a [ProcessRuns.HandlerVersion] goes only to a claim with at least that version. Before storage
-	// format 4 the claim fails with Overloaded. See spec 9.13.
+	// HandlerVersions has the caller's version for some of Kinds, each at most once. A process with
+	// a [ProcessRuns.HandlerVersion] goes only to a claim with at least that version. See spec
+	// 9.13.
 	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`
-	// DerivesKeys means that the caller uses [ParentLink.KeyID]. Otherwise it gets no process that has
-	// one. An older cluster ignores it.
+	// DerivesKeys means that the caller uses [ParentLink.KeyID]. Otherwise it gets no process that has one.
 	DerivesKeys bool `json:"derives_keys,omitempty"`
-	// IsolateCrashes gives the owner at most one process at a time whose last two leases were lost, so
-	// that a job which crashes its worker does not use up the attempts of the others. See spec A25. An
-	// older cluster ignores it.
+	// IsolateCrashes gives the owner at most one process at a time whose last two leases were lost,
+	// so that a job which crashes its worker does not use up the attempts of the others. See spec
+	// A25.
 	IsolateCrashes bool `json:"isolate_crashes,omitempty"`
-	// Workflows has the caller's workflows for some of Kinds, each at most once. It needs storage
-	// format 5. See spec 17.1.
+	// Workflows has the caller's workflows for some of Kinds, each at most once. See spec 17.1.
 	Workflows []WorkflowHandler `json:"workflows,omitempty"`
 }
 
@@ -126,8 +123,7 @@ type ClaimedProcess struct {
 	Record ProcessRecord `json:"record"`
 	// Attempt is how many times the process has been dispatched, including this time.
 	Attempt uint64 `json:"attempt"`
-	// EmptyLog means that the process has no events, so the caller need not read them. An older
-	// cluster never sets it.
+	// EmptyLog means that the process has no events, so the caller need not read them.
 	EmptyLog bool `json:"empty_log,omitempty"`
 }
 
@@ -150,7 +146,7 @@ type ProcessPolicy struct {
 	// Labels are for display and filtering. They are sorted by key.
 	Labels []Label `codec:"6,omitempty" form:"labels,omitempty"`
 	// CleanupMs gives a started process this long to clean up after a cancel request. The request
-	// then makes it ready instead of finishing it. It needs storage format 3.
+	// then makes it ready instead of finishing it.
 	CleanupMs uint64 `codec:"7,omitempty,format=3" form:"cleanup_ms,omitempty"`
 }
 
@@ -187,11 +183,11 @@ type Retry struct {
 	NotBefore Moment
 	// Failure is why the attempt failed, or nil if it did not.
 	Failure *RunFailure
-	// Unstarted means that the holder did nothing with the process. If this was its first dispatch, that
-	// then counts as no attempt. It needs storage format 3, and excludes the other fields.
+	// Unstarted means that the holder did nothing with the process. If this was its first dispatch,
+	// that then counts as no attempt. It excludes the other fields.
 	Unstarted bool
-	// Uncounted shows Failure as the last failure, with a growing backoff, but does not count it toward
-	// [ProcessPolicy.MaxFailures]. It needs storage format 4.
+	// Uncounted shows Failure as the last failure, with a growing backoff, but does not count it
+	// toward [ProcessPolicy.MaxFailures].
 	Uncounted bool
 }
 
@@ -214,17 +210,16 @@ type Parking struct {
 	Until         Moment   `codec:"3,omitempty" form:"until,omitempty"`
 	// ProcessID waits for that process to finish.
 	ProcessID string `codec:"4,omitempty" form:"process_id,omitempty"`
-	// Children has at most [MaxChildWaits] conditions on at most [MaxChildren] processes in all. It
-	// needs storage format 3.
+	// Children has at most [MaxChildWaits] conditions on at most [MaxChildren] processes in all.
 	Children []ChildWait `codec:"5,omitempty,format=3" form:"children,omitempty"`
 	// Provisional means that a branch of the handler may still be running, so the process wakes by
-	// itself unless a [SuspensionUpdate] confirms the suspension. It needs storage format 4. See spec 9.14.
+	// itself unless a [SuspensionUpdate] confirms the suspension. See spec 9.14.
 	Provisional bool `codec:"6,omitempty,format=4" form:"provisional,omitempty"`
-	// Signals and Questions name what a job waits for, for its [ProcessView]. They wake nothing, and
-	// are dropped before storage format 4.
+	// Signals and Questions name what a job waits for, for its [ProcessView]. They wake nothing. A
+	// job that was suspended before storage format 4 has none.
 	Signals   []string `codec:"7,omitempty,format=4" form:"signals,omitempty"`
 	Questions []string `codec:"8,omitempty,format=4" form:"questions,omitempty"`
-	// Permits waits until one of the lease's requests for a permit stops waiting. It needs storage format 4.
+	// Permits waits until one of the lease's requests for a permit stops waiting.
 	Permits bool `codec:"9,omitempty,format=4" form:"permits,omitempty"`
 }
 
@@ -239,12 +234,12 @@ type ProcessUpdate struct {
 	EventTypes []ProcessEventType
 	// LimitKeys replaces the process's limit keys. A live lease keeps the keys that it has.
 	LimitKeys *LimitKeys
-	// Suspension confirms a provisional suspension, or wakes the process. It needs storage format 4.
+	// Suspension confirms a provisional suspension, or wakes the process.
 	Suspension *SuspensionUpdate
-	// Lenient sets [ProcessRuns.Lenient]. It needs storage format 4.
+	// Lenient sets [ProcessRuns.Lenient].
 	Lenient bool
-	// IfPolicy makes the update a compare-and-set: it fails with ReplayConflict unless the process has
-	// this policy. It needs storage format 4.
+	// IfPolicy makes the update a compare-and-set: it fails with ReplayConflict unless the process
+	// has this policy.
 	IfPolicy *ProcessPolicy
 }
 
@@ -282,18 +277,18 @@ type ProcessRuns struct {
 	// PastLeases lists the last [MaxPastLeases] past leases, newest last.
 	PastLeases []PastLease `codec:"6,omitempty" form:"past_leases,omitempty"`
 	// FailingSteps lists the steps of a running job that have a failed attempt and no outcome yet,
-	// at most [MaxFailingSteps], newest last. Step retries do not count as Failures. It is empty
-	// until the cluster uses storage format 3.
+	// at most [MaxFailingSteps], newest last. Step retries do not count as Failures.
 	FailingSteps []StepFailure `codec:"7,omitempty,format=3" form:"failing_steps,omitempty"`
 	// Warnings lists the last [MaxWarnings] warnings that workers recorded for the job, such as a
 	// signal that could not be decoded, newest last. Each is truncated to [MaxWarningBytes]. They
-	// remain when the job finishes. It is empty until the cluster uses storage format 3.
+	// remain when the job finishes.
 	Warnings []string `codec:"8,omitempty,format=3" form:"warnings,omitempty"`
-	// Cancellation is set, from storage format 3, by a cancel request that did not finish the
-	// process at once, came from its parent, or was forced.
+	// Cancellation is set by a cancel request that did not finish the process at once, came from
+	// its parent, or was forced.
 	Cancellation *Cancellation `codec:"9,omitempty,format=3" form:"cancellation"`
 	// FailureRead means that the job which caused this process has recorded its failure, and may
-	// have done the work in another way. It is set from storage format 3.
+	// have done the work in another way. It is not set for a failure that was recorded before
+	// storage format 3.
 	FailureRead bool `codec:"10,omitempty,format=3" form:"failure_read,omitempty"`
 	// HandlerVersion is the version of the handler that started the job, or 0 if it declared none. A job
 	// with a version is replayed strictly, unless an operator has set Lenient. See spec 9.13.

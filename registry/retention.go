@@ -9,19 +9,17 @@ type Pruning interface {
 	// match the filter. A zero status selects all finished processes. A process that changes during
 	// the call may be skipped. A retry deletes and reports only the rest.
 	//
-	// Errors: InvalidArgument (the filter selects running processes), Unsupported.
+	// Errors: InvalidArgument (the filter selects running processes).
 	PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filter ProcessListFilter) (ProcessPruneReport, error)
 
 	// SetRetention sets the retention rule for a kind, replacing any existing one. It is
 	// idempotent.
 	//
-	// Errors: InvalidArgument, TooLarge (too many rules), Unsupported.
+	// Errors: InvalidArgument, TooLarge (too many rules).
 	SetRetention(ctx context.Context, rule RetentionRule) error
 
 	// RemoveRetention removes the retention rule for a kind, if any. Once it returns, that rule
 	// deletes nothing more. It is idempotent.
-	//
-	// Errors: Unsupported.
 	RemoveRetention(ctx context.Context, kind string) error
 
 	// ListRetention returns the retention rules, ordered by kind. Without rules, processes are
@@ -46,12 +44,12 @@ type RetentionRule struct {
 	// CompletedMs is the period for processes that succeeded, and FailedMs that for all others.
 	CompletedMs uint64 `codec:"2,omitempty" json:"completed_ms,omitempty"`
 	FailedMs    uint64 `codec:"3,omitempty" json:"failed_ms,omitempty"`
-	// CompletedArchived and FailedArchived delete a process before the end of its period, as soon as
-	// the archive has stored it; see [Archiving]. They need storage format 3.
+	// CompletedArchived and FailedArchived delete a process before the end of its period, as soon
+	// as the archive has stored it; see [Archiving].
 	CompletedArchived bool `codec:"4,omitempty,format=3" json:"completed_archived,omitempty"`
 	FailedArchived    bool `codec:"5,omitempty,format=3" json:"failed_archived,omitempty"`
-	// WhenFullAfterMs is the age from which the leader may delete a successful process early, oldest
-	// first, while the state exceeds 70 % of its quota. In a write, nil keeps the stored value and 0
-	// removes it. Any value but nil needs storage format 6.
+	// WhenFullAfterMs is the age from which the leader may delete a successful process early,
+	// oldest first, while the state exceeds 70 % of its quota. In a write, nil keeps the stored
+	// value and 0 removes it.
 	WhenFullAfterMs *uint64 `codec:"6,omitempty,format=6" json:"when_full_after_ms,omitempty"`
 }

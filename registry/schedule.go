@@ -5,8 +5,6 @@ import "context"
 // Schedules manages cron schedules, which create a job at each scheduled time. Workers declare the
 // schedules defined in their code, and operators can override, pause and trigger them.
 // Implementations are safe for concurrent use. See spec A30.
-//
-// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Schedules interface {
 	// DeclareSchedule announces that a worker defines a schedule, and returns the schedule's
 	// current state. The worker must renew the declaration within TTLMs. If live workers declare
@@ -24,15 +22,13 @@ type Schedules interface {
 	// RemoveSchedule removes the operator's override, so that the workers' spec applies again. If
 	// no live worker declares the schedule, it is deleted, but its jobs are not. It is idempotent.
 	//
-	// Errors: InvalidArgument (workers declare the schedule and there is no override, so pause it
-	// instead; or older workers submit its jobs themselves, which the call cannot stop).
+	// Errors: InvalidArgument (workers declare the schedule and there is no override, so pause it instead).
 	RemoveSchedule(ctx context.Context, key ScheduleKey) error
 
 	// PauseSchedule stops creating jobs until ResumeSchedule is called. Runs that fall in the pause
-	// are not backfilled. It cannot stop older workers that submit the jobs themselves;
-	// [ScheduleRecord.Problem] reports that. It is idempotent.
+	// are not backfilled. It is idempotent.
 	//
-	// Errors: NotFound, InvalidArgument (only such workers have the schedule).
+	// Errors: NotFound.
 	PauseSchedule(ctx context.Context, key ScheduleKey, reason string) (ScheduleRecord, error)
 
 	// ResumeSchedule lifts the pause, if any. It is idempotent.
@@ -147,8 +143,7 @@ type ScheduleRecord struct {
 	Resting bool `json:"resting,omitempty"`
 	// Last is the most recent job, or nil if there has been none.
 	Last *ScheduleRun `json:"last,omitempty"`
-	// Problem explains why the latest run created no job, and is empty if it did. It also reports
-	// older workers that submit jobs although the schedule is paused, overridden or inactive.
+	// Problem explains why the latest run created no job, and is empty if it did.
 	Problem string `json:"problem,omitempty"`
 	// TZData is the version of the time zone database by which the times are computed, such as
 	// "2026f". It is empty for a schedule in UTC.

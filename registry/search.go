@@ -8,7 +8,7 @@ type Search interface {
 	// SearchProcesses returns a sorted page of the matching processes, and their total count. Every
 	// call scans all processes, so use [Processes.ListProcesses] to iterate over them.
 	//
-	// Errors: InvalidArgument, TooLarge, Unsupported.
+	// Errors: InvalidArgument, TooLarge.
 	SearchProcesses(ctx context.Context, query ProcessQuery, page PageRequest) (SearchResult, error)
 }
 

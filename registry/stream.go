@@ -3,21 +3,21 @@ package registry
 import "context"
 
 // Streams stores the text that running processes write for others to follow, such as a model's
-// tokens or a log. It needs storage format 3. Implementations are safe for concurrent use. See spec 10.
+// tokens or a log. Implementations are safe for concurrent use. See spec 10.
 type Streams interface {
 	// WriteStreams applies each write under its fence. It returns one error for each, which is nil
 	// if the write is stored. It is not atomic, and is safe to repeat.
 	//
-	// Errors: InvalidArgument, TooLarge, Unsupported.
+	// Errors: InvalidArgument, TooLarge.
 	WriteStreams(ctx context.Context, writes []StreamWrite) ([]error, error)
 	// ReadStream returns the text after a cursor. It may return none before the wait is over.
 	//
-	// Errors: InvalidArgument, NotFound, LifeEnded, Unauthenticated, Unsupported.
+	// Errors: InvalidArgument, NotFound, LifeEnded, Unauthenticated.
 	ReadStream(ctx context.Context, query StreamQuery) (StreamPage, error)
 	// CreateStreamToken returns a token that allows reading one stream of a process's current
 	// generation, and nothing else. A ttlMs of 0 selects [DefaultStreamTokenTTLMs].
 	//
-	// Errors: InvalidArgument, TooLarge, NotFound, QuotaExceeded, Unsupported.
+	// Errors: InvalidArgument, TooLarge, NotFound, QuotaExceeded.
 	CreateStreamToken(ctx context.Context, processID, stream string, ttlMs uint64) (StreamToken, error)
 }
 

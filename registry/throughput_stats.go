@@ -9,7 +9,7 @@ type Activities interface {
 	// [MaxActivityMs], and 0 means that maximum. The statistics come from the memory of the node
 	// that serves the call.
 	//
-	// Errors: InvalidArgument, Unsupported.
+	// Errors: InvalidArgument.
 	Activity(ctx context.Context, spanMs uint64) (Activity, error)
 }
 

@@ -11,8 +11,8 @@ const (
 )
 
 // ParentLink makes a process a child of the process that its [Provenance.CausedBy] names. Unless it
-// is detached, the child belongs to its parent's tree: it is canceled when the parent is canceled or
-// finishes, and it is deleted only together with the root. It needs storage format 3. See spec A34.
+// is detached, the child belongs to its parent's tree: it is canceled when the parent is canceled
+// or finishes, and it is deleted only together with the root. See spec A34.
 type ParentLink struct {
 	// Name is what the parent calls the child, at most [MaxReplayKeyBytes].
 	Name string `codec:"1,omitempty" form:"name,omitempty"`
@@ -25,16 +25,16 @@ type ParentLink struct {
 	// The registry sets both.
 	Life  uint64 `codec:"4,omitempty" form:"life,omitempty"`
 	Depth uint64 `codec:"5,omitempty" form:"depth,omitempty"`
-	// KeyID is the parent's idempotency key for the spawn. If it is set, the keys of the child's steps
-	// derive from it and KeyEpoch, and not from the child's ID. A registration gives the path of the spawn,
-	// which the registry replaces with that key, so that no caller can choose the keys of another job. It
-	// needs storage format 4. See spec 9.13.
+	// KeyID is the parent's idempotency key for the spawn. If it is set, the keys of the child's
+	// steps derive from it and KeyEpoch, and not from the child's ID. A registration gives the path
+	// of the spawn, which the registry replaces with that key, so that no caller can choose the
+	// keys of another job. See spec 9.13.
 	KeyID string `codec:"6,omitempty,format=4" form:"key_id,omitempty"`
 	// KeyEpoch is the child's latest generation that was started with From or Restart, or 0. The registry
 	// sets it if there is a KeyID.
 	KeyEpoch uint64 `codec:"7,omitempty,format=4" form:"key_epoch,omitempty"`
-	// Compensating implies Cleanup. The child also outlives a parent that is canceled without force, and
-	// its root is not pruned until it has finished. It needs storage format 4.
+	// Compensating implies Cleanup. The child also outlives a parent that is canceled without
+	// force, and its root is not pruned until it has finished.
 	Compensating bool `codec:"8,omitempty,format=4" form:"compensating,omitempty"`
 }
 
@@ -73,8 +73,7 @@ type TreeCounts struct {
 }
 
 // ForcedCancelRequest is like [CancelRequest], but the event finishes the process and its attached
-// descendants at once, even if workers are running them, and skips their cleanup. It needs storage
-// format 3. See spec A34.
+// descendants at once, even if workers are running them, and skips their cleanup. See spec A34.
 func ForcedCancelRequest(processID string, reason *string) ProcessEventAppendRequest {
 	request := CancelRequest(processID, reason)
 	request.Replay.Key += ":forced"

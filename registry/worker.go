@@ -10,13 +10,13 @@ type Workers interface {
 	// process, or have called within the last 90 seconds. A caller that is restricted to some kinds
 	// sees only those kinds and their workers.
 	//
-	// Errors: InvalidArgument, TooLarge, Unsupported.
+	// Errors: InvalidArgument, TooLarge.
 	ListWorkers(ctx context.Context, query WorkerQuery) (WorkerList, error)
 
 	// ReportWorker is a heartbeat that adds details to a worker's entry in the list. It is optional,
 	// writes nothing to the log, and has no effect on dispatch. Repeat it every 15 seconds.
 	//
-	// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader, Unsupported.
+	// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader.
 	ReportWorker(ctx context.Context, report WorkerReport) error
 }
 
@@ -31,8 +31,7 @@ type WorkerReport struct {
 	Version string `json:"version,omitempty"`
 	// Slots is how many processes the worker can run at once.
 	Slots uint32 `json:"slots,omitempty"`
-	// Hung counts the handlers that have not returned, although their attempts are over. A node of
-	// 0.3.0 rejects it with Unsupported.
+	// Hung counts the handlers that have not returned, although their attempts are over.
 	Hung uint32 `json:"hung,omitempty"`
 }
 
@@ -64,10 +63,10 @@ type WorkerList struct {
 	// HandlerVersions has the versions in use, sorted by kind, workflow and version, for the kinds of which a job
 	// or a worker has a version above 0. It ends after the kind with which it reaches [MaxWorkCounts].
 	HandlerVersions []HandlerVersionCount `json:"handler_versions,omitempty"`
-	// KindAllowed says whether the caller may use [WorkerQuery.Kind]. If not, this and other lists omit
-	// the kind. It is nil without a kind, without authentication, and if the leader runs 0.3.0.
+	// KindAllowed says whether the caller may use [WorkerQuery.Kind]. If not, this and other lists
+	// omit the kind. It is nil without a kind or without authentication.
 	KindAllowed *bool `json:"kind_allowed,omitempty"`
-	// Outdated counts the workers that claim without [ClaimNextRequest.DerivesKeys], as those of 0.3.0 do.
+	// Outdated counts the workers that claim without [ClaimNextRequest.DerivesKeys].
 	Outdated uint64 `json:"outdated,omitempty"`
 }
 
@@ -112,9 +111,9 @@ type Worker struct {
 	LastContactMs *uint64 `json:"last_contact_ms,omitempty"`
 	// Hung is the latest [WorkerReport.Hung].
 	Hung uint64 `json:"hung,omitempty"`
-	// LastPollMs is the time since it last had a [Queue.ClaimNext] in flight, and 0 during one. A worker with
-	// a free slot polls without a pause, so this grows as soon as one exits. It is nil if the leader has
-	// seen no claim, or runs 0.3.0.
+	// LastPollMs is the time since it last had a [Queue.ClaimNext] in flight, and 0 during one. A
+	// worker with a free slot polls without a pause, so this grows as soon as one exits. It is nil
+	// if the leader has seen no claim.
 	LastPollMs *uint64 `json:"last_poll_ms,omitempty"`
 	// HandlerVersions has the versions that its latest claims declared, sorted.
 	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`

@@ -34,7 +34,7 @@ type Harness struct {
 	Trees bool
 	// Keys means the same for unique, debounce and serial keys (spec A35).
 	Keys bool
-	// Replay means the same for what storage format 4 adds for the replay of jobs (spec 9.13 to 9.15).
+	// Replay means the same for the calls that support the replay of jobs (spec 9.13 to 9.15).
 	Replay bool
 }
 

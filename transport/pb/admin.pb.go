@@ -34,7 +34,7 @@ const (
 	Role_ROLE_MONITOR     Role = 6
 	Role_ROLE_ARCHIVER    Role = 7
 	Role_ROLE_BACKUP      Role = 8
-	// Lists and answers questions. It needs storage format 5.
+	// Lists and answers questions.
 	Role_ROLE_APPROVER Role = 9
 )
 
@@ -1200,7 +1200,7 @@ type NodeStatus struct {
 	// Log entries that this node has set aside because the cluster lost them. If there are several
 	// such directories, this is the first.
 	Lost *LostEntries `protobuf:"bytes,21,opt,name=lost,proto3" json:"lost,omitempty"`
-	// The history ID of the node's state; 0 in format 1.
+	// The history ID of the node's state.
 	Word uint64 `protobuf:"varint,22,opt,name=word,proto3" json:"word,omitempty"`
 	// Identifies this start of the node: a counter times 2^20, plus a random number.
 	Start uint64 `protobuf:"varint,23,opt,name=start,proto3" json:"start,omitempty"`
@@ -1226,7 +1226,7 @@ type NodeStatus struct {
 	Snapshotting bool `protobuf:"varint,32,opt,name=snapshotting,proto3" json:"snapshotting,omitempty"`
 	// How much more disk space the node needs to space its snapshots by their size; 0 if it has enough.
 	DiskShortBytes uint64 `protobuf:"varint,33,opt,name=disk_short_bytes,json=diskShortBytes,proto3" json:"disk_short_bytes,omitempty"`
-	// Where the node's log begins; 0 if it is empty. Releases up to 0.5.0 do not report it.
+	// Where the node's log begins; 0 if it is empty.
 	FirstLogIndex uint64 `protobuf:"varint,34,opt,name=first_log_index,json=firstLogIndex,proto3" json:"first_log_index,omitempty"`
 	// The age of the youngest process that the node has deleted to make room in the last hour; 0 if none.
 	YoungestDeletedMs uint64 `protobuf:"varint,35,opt,name=youngest_deleted_ms,json=youngestDeletedMs,proto3" json:"youngest_deleted_ms,omitempty"`

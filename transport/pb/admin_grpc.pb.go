@@ -87,7 +87,7 @@ type AdminClient interface {
 	// form a backup file. Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(ctx context.Context, in *SaveBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveBackupResponse], error)
 	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
-	// PermissionDenied, Overloaded, Unsupported, OutcomeUnknown.
+	// PermissionDenied, Overloaded, OutcomeUnknown.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	// RevokeToken revokes a token and the session tokens created with it. An unknown ID is not an
 	// error.
@@ -95,10 +95,10 @@ type AdminClient interface {
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
 	// RevokePerson rejects the ID tokens that have been issued to a person so far, and with block also
-	// future ones. Errors: InvalidArgument, Overloaded, Unsupported, OutcomeUnknown.
+	// future ones. Errors: InvalidArgument, Overloaded, OutcomeUnknown.
 	RevokePerson(ctx context.Context, in *RevokePersonRequest, opts ...grpc.CallOption) (*RevokePersonResponse, error)
 	// UnblockPerson accepts the ID tokens that are issued to a blocked person from now on. Errors:
-	// InvalidArgument, Unsupported, OutcomeUnknown.
+	// InvalidArgument, OutcomeUnknown.
 	UnblockPerson(ctx context.Context, in *UnblockPersonRequest, opts ...grpc.CallOption) (*UnblockPersonResponse, error)
 	// ListRevocations returns the revoked and blocked people, ordered by name.
 	ListRevocations(ctx context.Context, in *ListRevocationsRequest, opts ...grpc.CallOption) (*ListRevocationsResponse, error)
@@ -358,7 +358,7 @@ type AdminServer interface {
 	// form a backup file. Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(*SaveBackupRequest, grpc.ServerStreamingServer[SaveBackupResponse]) error
 	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
-	// PermissionDenied, Overloaded, Unsupported, OutcomeUnknown.
+	// PermissionDenied, Overloaded, OutcomeUnknown.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	// RevokeToken revokes a token and the session tokens created with it. An unknown ID is not an
 	// error.
@@ -366,10 +366,10 @@ type AdminServer interface {
 	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
 	// RevokePerson rejects the ID tokens that have been issued to a person so far, and with block also
-	// future ones. Errors: InvalidArgument, Overloaded, Unsupported, OutcomeUnknown.
+	// future ones. Errors: InvalidArgument, Overloaded, OutcomeUnknown.
 	RevokePerson(context.Context, *RevokePersonRequest) (*RevokePersonResponse, error)
 	// UnblockPerson accepts the ID tokens that are issued to a blocked person from now on. Errors:
-	// InvalidArgument, Unsupported, OutcomeUnknown.
+	// InvalidArgument, OutcomeUnknown.
 	UnblockPerson(context.Context, *UnblockPersonRequest) (*UnblockPersonResponse, error)
 	// ListRevocations returns the revoked and blocked people, ordered by name.
 	ListRevocations(context.Context, *ListRevocationsRequest) (*ListRevocationsResponse, error)

@@ -377,12 +377,12 @@ type AnswerInfo struct {
 	// The cluster that responded. If a caller sends a cluster ID in the metadata `holdfast-cluster`,
 	// nodes of other clusters reject the call.
 	ClusterId string `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The history ID; 0 in format 1. Together with the revision it forms a position, because states
-	// with different histories can reach the same revision through different writes. A caller that
-	// sends its latest positions in the metadata `holdfast-position` gets no work from a cluster that
-	// has lost them. See docs/spec/writing-a-client.md.
+	// The history ID. Together with the revision it forms a position, because states with different
+	// histories can reach the same revision through different writes. A caller that sends its latest
+	// positions in the metadata `holdfast-position` gets no work from a cluster that has lost them.
+	// See docs/spec/writing-a-client.md.
 	Word uint64 `protobuf:"varint,9,opt,name=word,proto3" json:"word,omitempty"`
-	// A hash of the members' addresses, which DurabilityTier lists. It is 0 up to 0.6.0.
+	// A hash of the members' addresses, which DurabilityTier lists.
 	MembersHash   uint32 `protobuf:"varint,10,opt,name=members_hash,json=membersHash,proto3" json:"members_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

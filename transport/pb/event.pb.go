@@ -195,7 +195,7 @@ type ProcessEvent struct {
 	OccurredAtMs uint64          `protobuf:"varint,7,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
 	// The result of the step or process, for which the payload has a placeholder.
 	Large *LargeValue `protobuf:"bytes,8,opt,name=large,proto3" json:"large,omitempty"`
-	// Who has answered a question with this event. It needs storage format 4.
+	// Who has answered a question with this event.
 	By            *Author `protobuf:"bytes,9,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

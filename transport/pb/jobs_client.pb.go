@@ -56,12 +56,11 @@ type JobSpec struct {
 	CausedBy string `protobuf:"bytes,17,opt,name=caused_by,json=causedBy,proto3" json:"caused_by,omitempty"`
 	// Replaces an input over 1 MiB. A schedule cannot have one.
 	LargeInput *LargeValue `protobuf:"bytes,18,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
-	// Caps what the steps of the job and of its descendants spend. It needs storage format 4.
+	// Caps what the steps of the job and of its descendants spend.
 	Budget []*Amount `protobuf:"bytes,19,rep,name=budget,proto3" json:"budget,omitempty"`
 	// A step that exhausts the budget waits for RaiseBudget instead of failing.
 	WaitForBudget bool `protobuf:"varint,20,opt,name=wait_for_budget,json=waitForBudget,proto3" json:"wait_for_budget,omitempty"`
-	// Cancels the job when reported usage overdraws its budget. This field and the next two need storage
-	// format 5.
+	// Cancels the job when reported usage overdraws its budget.
 	CancelOverBudget bool `protobuf:"varint,21,opt,name=cancel_over_budget,json=cancelOverBudget,proto3" json:"cancel_over_budget,omitempty"`
 	// Only an operator may raise the budget.
 	LockBudget bool `protobuf:"varint,22,opt,name=lock_budget,json=lockBudget,proto3" json:"lock_budget,omitempty"`
@@ -406,7 +405,7 @@ type Job struct {
 	// These replace a result or an input over 1 MiB.
 	LargeResult *StoredValue `protobuf:"bytes,16,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
 	LargeInput  *StoredValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
-	// What the job is doing. Its progress is in the field above. A node of 0.3.0 omits it.
+	// What the job is doing. Its progress is in the field above.
 	View *ProcessView `protobuf:"bytes,18,opt,name=view,proto3" json:"view,omitempty"`
 	// What the steps of the job and of its tree have been charged, if anything.
 	Usage *Usage `protobuf:"bytes,19,opt,name=usage,proto3" json:"usage,omitempty"`

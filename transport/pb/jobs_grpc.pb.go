@@ -63,9 +63,9 @@ type JobsClient interface {
 	// SignalJob sends a named value, which is buffered until the job waits for it. Errors: NotFound,
 	// Terminal, ReplayConflict (the request ID was used for another signal).
 	SignalJob(ctx context.Context, in *SignalJobRequest, opts ...grpc.CallOption) (*SignalJobResponse, error)
-	// SignalOrSubmitJob signals the unfinished job that holds a unique key, or submits the job with that
-	// signal. It needs storage format 4. Errors: AlreadyExists (the ID was used for another job or signal),
-	// Busy (the holder is still being canceled: call again).
+	// SignalOrSubmitJob signals the unfinished job that holds a unique key, or submits the job with
+	// that signal. Errors: AlreadyExists (the ID was used for another job or signal), Busy (the
+	// holder is still being canceled: call again).
 	SignalOrSubmitJob(ctx context.Context, in *SignalOrSubmitJobRequest, opts ...grpc.CallOption) (*SignalOrSubmitJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
 	// is open), PayloadRejected (the question is validated, and the answer does not match its schema).
@@ -92,14 +92,13 @@ type JobsClient interface {
 	ReclaimJobs(ctx context.Context, in *ReclaimJobsRequest, opts ...grpc.CallOption) (*ReclaimJobsResponse, error)
 	// ScheduleJobs declares a worker's cron schedules, which stay active for a minute.
 	ScheduleJobs(ctx context.Context, in *ScheduleJobsRequest, opts ...grpc.CallOption) (*ScheduleJobsResponse, error)
-	// WriteStreams adds text to the output streams of a worker's jobs. Errors: Unsupported (the cluster's
-	// storage format has no streams).
+	// WriteStreams adds text to the output streams of a worker's jobs.
 	WriteStreams(ctx context.Context, in *WriteStreamsRequest, opts ...grpc.CallOption) (*WriteStreamsResponse, error)
 	// ReadStream returns the text after a cursor, and may wait for some. The node that gets the call serves
 	// it. Errors: NotFound, LifeEnded (the generation of the cursor is gone).
 	ReadStream(ctx context.Context, in *ReadStreamRequest, opts ...grpc.CallOption) (*ReadStreamResponse, error)
 	// CreateStreamToken returns a token with which a browser can read one stream of the job's current
-	// generation. Errors: NotFound, QuotaExceeded, Unsupported.
+	// generation. Errors: NotFound, QuotaExceeded.
 	CreateStreamToken(ctx context.Context, in *CreateStreamTokenRequest, opts ...grpc.CallOption) (*CreateStreamTokenResponse, error)
 	// BeginUpload announces a large value, whose bytes then go to Values.UploadValue. Errors: TooLarge (the
 	// value is over 64 MiB, or the cluster has no value store).
@@ -348,9 +347,9 @@ type JobsServer interface {
 	// SignalJob sends a named value, which is buffered until the job waits for it. Errors: NotFound,
 	// Terminal, ReplayConflict (the request ID was used for another signal).
 	SignalJob(context.Context, *SignalJobRequest) (*SignalJobResponse, error)
-	// SignalOrSubmitJob signals the unfinished job that holds a unique key, or submits the job with that
-	// signal. It needs storage format 4. Errors: AlreadyExists (the ID was used for another job or signal),
-	// Busy (the holder is still being canceled: call again).
+	// SignalOrSubmitJob signals the unfinished job that holds a unique key, or submits the job with
+	// that signal. Errors: AlreadyExists (the ID was used for another job or signal), Busy (the
+	// holder is still being canceled: call again).
 	SignalOrSubmitJob(context.Context, *SignalOrSubmitJobRequest) (*SignalOrSubmitJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
 	// is open), PayloadRejected (the question is validated, and the answer does not match its schema).
@@ -377,14 +376,13 @@ type JobsServer interface {
 	ReclaimJobs(context.Context, *ReclaimJobsRequest) (*ReclaimJobsResponse, error)
 	// ScheduleJobs declares a worker's cron schedules, which stay active for a minute.
 	ScheduleJobs(context.Context, *ScheduleJobsRequest) (*ScheduleJobsResponse, error)
-	// WriteStreams adds text to the output streams of a worker's jobs. Errors: Unsupported (the cluster's
-	// storage format has no streams).
+	// WriteStreams adds text to the output streams of a worker's jobs.
 	WriteStreams(context.Context, *WriteStreamsRequest) (*WriteStreamsResponse, error)
 	// ReadStream returns the text after a cursor, and may wait for some. The node that gets the call serves
 	// it. Errors: NotFound, LifeEnded (the generation of the cursor is gone).
 	ReadStream(context.Context, *ReadStreamRequest) (*ReadStreamResponse, error)
 	// CreateStreamToken returns a token with which a browser can read one stream of the job's current
-	// generation. Errors: NotFound, QuotaExceeded, Unsupported.
+	// generation. Errors: NotFound, QuotaExceeded.
 	CreateStreamToken(context.Context, *CreateStreamTokenRequest) (*CreateStreamTokenResponse, error)
 	// BeginUpload announces a large value, whose bytes then go to Values.UploadValue. Errors: TooLarge (the
 	// value is over 64 MiB, or the cluster has no value store).

@@ -232,17 +232,15 @@ type JobWorker struct {
 	Host    string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	Slots   uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
-	// The versions that its handlers declare. A cluster before storage format 4 rejects them.
+	// The versions that its handlers declare.
 	HandlerVersions []*JobHandlerVersion `protobuf:"bytes,6,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// It uses JobAttempt.key_id, so it can run the children of strict jobs, and it reads hints.
 	DerivesKeys bool `protobuf:"varint,7,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
-	// How many of its handlers have not returned, although their attempts are over. A cluster before
-	// storage format 4 may reject it.
+	// How many of its handlers have not returned, although their attempts are over.
 	Hung uint32 `protobuf:"varint,8,opt,name=hung,proto3" json:"hung,omitempty"`
-	// A cluster before storage format 5 ignores or rejects them.
+	// The workflows that it runs.
 	Workflows []*JobWorkflowHandler `protobuf:"bytes,9,rep,name=workflows,proto3" json:"workflows,omitempty"`
 	// Lets other workers on its host prove its death, and reclaim its jobs. Send the same in every call.
-	// A node of 0.6.0 or earlier rejects it.
 	Liveness      *LeaseOwnerLiveness `protobuf:"bytes,10,opt,name=liveness,proto3" json:"liveness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -871,7 +869,7 @@ type JobAttempt struct {
 	ConfirmStart bool `protobuf:"varint,10,opt,name=confirm_start,json=confirmStart,proto3" json:"confirm_start,omitempty"`
 	// Replaces an input over 1 MiB, and input is then null.
 	LargeInput *StoredValue `protobuf:"bytes,11,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
-	// The cluster has storage format 4. Otherwise send none of the fields that are marked as needing it.
+	// Always true. Workers of 0.7.0 send no trace unless it is set.
 	Traced bool `protobuf:"varint,12,opt,name=traced,proto3" json:"traced,omitempty"`
 	// The events that are stored with the calls in journal, oldest first.
 	Trace []*JobTraceEvent `protobuf:"bytes,13,rep,name=trace,proto3" json:"trace,omitempty"`
@@ -901,7 +899,8 @@ type JobAttempt struct {
 	// Present if the job has a total timeout, which does not elapse sooner than this. From then on, call
 	// CheckFence before each run of a step, and begin none if the job has timed out.
 	TimeLeftMs *uint64 `protobuf:"varint,26,opt,name=time_left_ms,json=timeLeftMs,proto3,oneof" json:"time_left_ms,omitempty"`
-	// The node moves the hint "traceback" into the details of its step, where no session token can read it.
+	// Always true: the node moves the hint "traceback" into the details of its step, where no session token
+	// can read it. Workers of 0.7.0 send no such hint unless it is set.
 	TracebackHint bool `protobuf:"varint,27,opt,name=traceback_hint,json=tracebackHint,proto3" json:"traceback_hint,omitempty"`
 	// Present if the job runs as a workflow.
 	Workflow *JobWorkflowAttempt `protobuf:"bytes,28,opt,name=workflow,proto3" json:"workflow,omitempty"`
@@ -1160,7 +1159,7 @@ type PollJobsRequest struct {
 	// renewed and returned, and no others.
 	Repeat bool `protobuf:"varint,6,opt,name=repeat,proto3" json:"repeat,omitempty"`
 	// How many jobs of the limit have no slot yet. They come last, and only while a delay or a crash
-	// cannot harm the next job. It excludes wait_ms, and needs storage format 4.
+	// cannot harm the next job. It excludes wait_ms.
 	Prefetch      uint32 `protobuf:"varint,7,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1249,7 +1248,7 @@ func (x *PollJobsRequest) GetPrefetch() uint32 {
 type PollJobsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Attempts []*JobAttempt          `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
-	// Present if the worker has declared workflows, and the cluster can start them.
+	// Present if the worker has declared workflows. Workers of 0.7.0 require it.
 	Workflows     *bool `protobuf:"varint,2,opt,name=workflows,proto3,oneof" json:"workflows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1465,8 +1464,7 @@ type JobAttemptStatus struct {
 	NowMs *uint64 `protobuf:"varint,14,opt,name=now_ms,json=nowMs,proto3,oneof" json:"now_ms,omitempty"`
 	// For a workflow: present if until_ms has passed, and no wait was ready before that.
 	TimerDue *bool `protobuf:"varint,15,opt,name=timer_due,json=timerDue,proto3,oneof" json:"timer_due,omitempty"`
-	// For a workflow's request with waits: the token for the next wait_changes. It is absent if the cluster
-	// does not support them.
+	// For a workflow's request with waits: the token for the next wait_changes.
 	WaitToken     *string `protobuf:"bytes,16,opt,name=wait_token,json=waitToken,proto3,oneof" json:"wait_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1846,8 +1844,8 @@ type JobFailure struct {
 	Snooze bool `protobuf:"varint,5,opt,name=snooze,proto3" json:"snooze,omitempty"`
 	// The paths of the recorded failures that led to this one. They make it final.
 	Causes []string `protobuf:"bytes,6,rep,name=causes,proto3" json:"causes,omitempty"`
-	// Where it happened, without the values of variables. The node cuts it to 8 KiB, and does not retain that
-	// of every retry. It needs storage format 4.
+	// Where it happened, without the values of variables. The node cuts it to 8 KiB, and does not
+	// retain that of every retry.
 	Traceback     string `protobuf:"bytes,7,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1941,7 +1939,7 @@ type JobStepFailure struct {
 	// The step's own policy. The default is the job's.
 	Attempts *uint64  `protobuf:"varint,3,opt,name=attempts,proto3,oneof" json:"attempts,omitempty"`
 	Backoff  *Backoff `protobuf:"bytes,4,opt,name=backoff,proto3" json:"backoff,omitempty"`
-	// Shortens the backoff by a random part of up to a half. A node of 0.4.0 rejects it.
+	// Shortens the backoff by a random part of up to a half.
 	Jitter        bool `protobuf:"varint,5,opt,name=jitter,proto3" json:"jitter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2436,7 +2434,7 @@ func (x *JobRelease) GetUnused() bool {
 	return false
 }
 
-// JobPrompt is what a person sees of a question. It needs storage format 4.
+// JobPrompt is what a person sees of a question.
 type JobPrompt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 1 KiB.
@@ -2447,8 +2445,7 @@ type JobPrompt struct {
 	Schema []byte `protobuf:"bytes,3,opt,name=schema,proto3,oneof" json:"schema,omitempty"`
 	// The node rejects an answer that does not match the schema.
 	Validated bool `protobuf:"varint,4,opt,name=validated,proto3" json:"validated,omitempty"`
-	// The full names of the credentials that may answer, such as "token/finance". It needs TLS and storage
-	// format 5.
+	// The full names of the credentials that may answer, such as "token/finance". It needs TLS.
 	Approvers     []string `protobuf:"bytes,5,rep,name=approvers,proto3" json:"approvers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2550,23 +2547,23 @@ type JobRecord struct {
 	ProgressNumber uint64 `protobuf:"varint,13,opt,name=progress_number,json=progressNumber,proto3" json:"progress_number,omitempty"`
 	// For a step: how long this run of its function took.
 	TookMs uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
-	// The call began after the handler had received the job's cancellation. It needs format 4.
+	// The call began after the handler had received the job's cancellation.
 	Cleanup bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
-	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what that
-	// cannot, such as its types. With "required": true, only a worker with derives_keys gets the job from
-	// then on. It needs format 4. If the attempt has traceback_hint, "traceback" may have that of an error
-	// which the step has turned into its result. An older node would reject a field of its own.
+	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what
+	// that cannot, such as its types. With "required": true, only a worker with derives_keys gets the
+	// job from then on. "traceback" may have that of an error which the step has turned into its
+	// result.
 	Hints []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
-	// For the result, failure or release of a step that has asked for a permit or reported usage. It needs format 4.
+	// For the result, failure or release of a step that has asked for a permit or reported usage.
 	Settlement *JobSettlement `protobuf:"bytes,20,opt,name=settlement,proto3" json:"settlement,omitempty"`
 	// For a question.
 	Prompt *JobPrompt `protobuf:"bytes,21,opt,name=prompt,proto3" json:"prompt,omitempty"`
-	// For the result or failure of a step: its display name, and a short record of its arguments. The node cuts
-	// them to 256 bytes and 1 KiB, and no replay depends on them. They need format 4.
+	// For the result or failure of a step: its display name, and a short record of its arguments. The
+	// node cuts them to 256 bytes and 1 KiB, and no replay depends on them.
 	Title     string `protobuf:"bytes,22,opt,name=title,proto3" json:"title,omitempty"`
 	Arguments string `protobuf:"bytes,23,opt,name=arguments,proto3" json:"arguments,omitempty"`
-	// For the result or failure of a step: the paths of the signal waits that this run of its function has
-	// started, and whose signals it has not got. Those that have taken none are ignored. It needs format 4.
+	// For the result or failure of a step: the paths of the signal waits that this run of its
+	// function has started, and whose signals it has not got. Those that have taken none are ignored.
 	Undelivered []string `protobuf:"bytes,24,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
 	// Likewise: the waits of the functions around it whose signals it has got.
 	Delivered []string `protobuf:"bytes,25,rep,name=delivered,proto3" json:"delivered,omitempty"`
@@ -2913,12 +2910,12 @@ type JobRecord_LargeResult struct {
 }
 
 type JobRecord_Warning struct {
-	// Shows a warning on the job. It has no path, and needs format 4.
+	// Shows a warning on the job. It has no path.
 	Warning *JobError `protobuf:"bytes,17,opt,name=warning,proto3,oneof"`
 }
 
 type JobRecord_Release struct {
-	// Settles a run of a step that has no result or failure. It needs a settlement, and format 4.
+	// Settles a run of a step that has no result or failure. It needs a settlement.
 	Release *JobRelease `protobuf:"bytes,19,opt,name=release,proto3,oneof"`
 }
 
@@ -3071,11 +3068,10 @@ type JobWait struct {
 	Group uint32 `protobuf:"varint,5,opt,name=group,proto3" json:"group,omitempty"`
 	// A failure does not wake the job before the rest of the group has finished.
 	Settle bool `protobuf:"varint,6,opt,name=settle,proto3" json:"settle,omitempty"`
-	// The step at this path waits for a permit. A denial is recorded as its failure, and resolves the
-	// wait. It needs format 4.
+	// The step at this path waits for a permit. A denial is recorded as its failure, and resolves the wait.
 	Permit *JobPermit `protobuf:"bytes,7,opt,name=permit,proto3" json:"permit,omitempty"`
-	// With the rejection of an answer: the next round takes the schema and validation of this prompt, since
-	// the answer's type may have changed. It needs format 4.
+	// With the rejection of an answer: the next round takes the schema and validation of this prompt,
+	// since the answer's type may have changed.
 	Prompt        *JobPrompt `protobuf:"bytes,8,opt,name=prompt,proto3" json:"prompt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3238,8 +3234,8 @@ func (x *JobRetainedWait) GetSettle() bool {
 	return false
 }
 
-// JobWaitChanges changes the timers, signal waits and children that the node retains for a workflow. It
-// retains up to 25,000. This needs storage format 6.
+// JobWaitChanges changes the timers, signal waits and children that the node retains for a
+// workflow. It retains up to 25,000.
 type JobWaitChanges struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The wait_token of the latest status, which is valid once. If it is empty, the node starts without waits.
@@ -3325,7 +3321,7 @@ type JobAdvance struct {
 	// The handler knows that the job is canceled.
 	CleaningUp bool `protobuf:"varint,5,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
 	// The first 1,000 events that are not stored yet. They go with the first entry that the request
-	// writes, if there is any. This and the following fields need format 4.
+	// writes, if there is any.
 	Trace []*JobTraceEvent `protobuf:"bytes,6,rep,name=trace,proto3" json:"trace,omitempty"`
 	// Stores the trace even if the request writes no other entry.
 	StoreTrace bool `protobuf:"varint,7,opt,name=store_trace,json=storeTrace,proto3" json:"store_trace,omitempty"`
@@ -3564,8 +3560,8 @@ type JobFinish struct {
 	Outcome isJobFinish_Outcome `protobuf_oneof:"outcome"`
 	// With a result or a next input: recorded paths that the handler did not reach.
 	Unreached []string `protobuf:"bytes,5,rep,name=unreached,proto3" json:"unreached,omitempty"`
-	// With a result or a next input: as in JobRecord, for the handler. These signals count as unread, unless a
-	// step has got them. It needs format 4.
+	// With a result or a next input: as in JobRecord, for the handler. These signals count as unread,
+	// unless a step has got them.
 	Undelivered []string `protobuf:"bytes,11,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
 	// The handler knows that the job is canceled. If it does not, a job that cleans up gets another attempt.
 	CleaningUp bool `protobuf:"varint,6,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
@@ -3736,7 +3732,7 @@ type JobFinish_LargeResult struct {
 }
 
 type JobFinish_NextInput struct {
-	// JSON: continues the job as new, with this input. It needs storage format 4.
+	// JSON: continues the job as new, with this input.
 	NextInput []byte `protobuf:"bytes,8,opt,name=next_input,json=nextInput,proto3,oneof"`
 }
 
@@ -3746,8 +3742,7 @@ type JobFinish_LargeNextInput struct {
 }
 
 type JobFinish_Unstarted struct {
-	// Returns a prefetched job whose handler was not called. The attempt does not count. It needs
-	// storage format 4.
+	// Returns a prefetched job whose handler was not called. The attempt does not count.
 	Unstarted bool `protobuf:"varint,10,opt,name=unstarted,proto3,oneof"`
 }
 

@@ -1588,8 +1588,8 @@ type ProcessRegistration struct {
 	LargeInput *LargeValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	// Shared with the job's descendants. It is not part of the hash. SetSchedule keeps the stored one if it is absent.
 	Budget *Budget `protobuf:"bytes,18,opt,name=budget,proto3" json:"budget,omitempty"`
-	// The kind of the job that is created each time this one fails or is abandoned. It is not part of the
-	// registration hash, and needs storage format 5.
+	// The kind of the job that is created each time this one fails or is abandoned. It is not part of
+	// the registration hash.
 	OnFailure     string `protobuf:"bytes,19,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2720,7 +2720,7 @@ type PastLife struct {
 	// if the job was continued before the cluster had format 3.
 	Epoch uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The sequence, in the next generation, of the last kept event up to which the job's trace has
-	// lost nothing. 0 before format 4.
+	// lost nothing. 0 if the job was continued before format 4.
 	IntactTrace uint64 `protobuf:"varint,12,opt,name=intact_trace,json=intactTrace,proto3" json:"intact_trace,omitempty"`
 	// Its handler continued it as new. It never finished, so its state is running.
 	AsNew bool `protobuf:"varint,13,opt,name=as_new,json=asNew,proto3" json:"as_new,omitempty"`

@@ -309,7 +309,7 @@ type Finish struct {
 	Events []*ProcessEvent `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
 	// The page ends before the last event.
 	More bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
-	// The generation continued as new. Its record shows it as completed, for archivers of 0.3.0.
+	// The generation continued as new. Its record shows it as completed.
 	AsNew         bool `protobuf:"varint,6,opt,name=as_new,json=asNew,proto3" json:"as_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

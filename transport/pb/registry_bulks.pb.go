@@ -145,7 +145,7 @@ type BulkSpec struct {
 	Reason      string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Spreads the changes evenly over this time.
 	OverMs uint64 `protobuf:"varint,6,opt,name=over_ms,json=overMs,proto3" json:"over_ms,omitempty"`
-	// As in Continuation. A process is skipped unless every name matches. It needs storage format 6.
+	// As in Continuation. A process is skipped unless every name matches.
 	Rerun         *Rerun `protobuf:"bytes,7,opt,name=rerun,proto3" json:"rerun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

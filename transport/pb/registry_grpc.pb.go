@@ -253,13 +253,12 @@ type RegistryClient interface {
 	// it stopped.
 	PruneTerminalProcesses(ctx context.Context, in *PruneTerminalProcessesRequest, opts ...grpc.CallOption) (*PruneTerminalProcessesResponse, error)
 	// PruneProcesses is like PruneTerminalProcesses, but only for processes that match a filter.
-	// Errors: InvalidArgument, Unsupported.
+	// Errors: InvalidArgument.
 	PruneProcesses(ctx context.Context, in *PruneProcessesRequest, opts ...grpc.CallOption) (*PruneProcessesResponse, error)
 	// SetRetention sets how long finished processes are retained, replacing any rule for the same
-	// kind. Errors: InvalidArgument, TooLarge, Unsupported.
+	// kind. Errors: InvalidArgument, TooLarge.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
 	// RemoveRetention removes the rule of a kind, if there is one.
-	// Errors: Unsupported.
 	RemoveRetention(ctx context.Context, in *RemoveRetentionRequest, opts ...grpc.CallOption) (*RemoveRetentionResponse, error)
 	// ListRetention returns the rules, ordered by kind. Without rules, processes are retained
 	// forever.
@@ -1476,13 +1475,12 @@ type RegistryServer interface {
 	// it stopped.
 	PruneTerminalProcesses(context.Context, *PruneTerminalProcessesRequest) (*PruneTerminalProcessesResponse, error)
 	// PruneProcesses is like PruneTerminalProcesses, but only for processes that match a filter.
-	// Errors: InvalidArgument, Unsupported.
+	// Errors: InvalidArgument.
 	PruneProcesses(context.Context, *PruneProcessesRequest) (*PruneProcessesResponse, error)
 	// SetRetention sets how long finished processes are retained, replacing any rule for the same
-	// kind. Errors: InvalidArgument, TooLarge, Unsupported.
+	// kind. Errors: InvalidArgument, TooLarge.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
 	// RemoveRetention removes the rule of a kind, if there is one.
-	// Errors: Unsupported.
 	RemoveRetention(context.Context, *RemoveRetentionRequest) (*RemoveRetentionResponse, error)
 	// ListRetention returns the rules, ordered by kind. Without rules, processes are retained
 	// forever.

@@ -95,8 +95,8 @@ type Limit struct {
 	UnitRates *UnitRates `protobuf:"bytes,6,opt,name=unit_rates,json=unitRates,proto3" json:"unit_rates,omitempty"`
 	// The kinds whose steps may pause the key with a token that is restricted to kinds.
 	PausableBy *KindList `protobuf:"bytes,7,opt,name=pausable_by,json=pausableBy,proto3" json:"pausable_by,omitempty"`
-	// These make SetLimit ignore `running`, or `starts` and `per_ms`, and keep what applies to the target: its
-	// own limit, or else that of its longest prefix. They need format 4, and reads never have them.
+	// These make SetLimit ignore `running`, or `starts` and `per_ms`, and keep what applies to the
+	// target: its own limit, or else that of its longest prefix. Reads never have them.
 	KeepRunning bool `protobuf:"varint,8,opt,name=keep_running,json=keepRunning,proto3" json:"keep_running,omitempty"`
 	KeepRate    bool `protobuf:"varint,9,opt,name=keep_rate,json=keepRate,proto3" json:"keep_rate,omitempty"`
 	// Makes SetLimit keep the rates that apply to the units which unit_rates does not name. An amount of 0

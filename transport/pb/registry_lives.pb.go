@@ -166,7 +166,7 @@ type ContinuePreview struct {
 	HandledBy string `protobuf:"bytes,6,opt,name=handled_by,json=handledBy,proto3" json:"handled_by,omitempty"`
 	// When the process would become ready, if it keeps a delay. 0 means immediately.
 	NotBeforeMs uint64 `protobuf:"varint,7,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
-	// Absent if the leader runs 0.5.0 or earlier.
+	// What the continue would keep, discard and run again.
 	Plan          *ContinuePlan `protobuf:"bytes,8,opt,name=plan,proto3" json:"plan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -62,9 +62,9 @@ func (*DurabilityTierRequest) Descriptor() ([]byte, []int) {
 type DurabilityTierResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tier  DurabilityTier         `protobuf:"varint,1,opt,name=tier,proto3,enum=holdfast.v1.DurabilityTier" json:"tier,omitempty"`
-	// The node that responded. It is empty up to 0.6.0.
+	// The node that responded.
 	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// The advertised addresses of all members, as that node knows them. It is empty up to 0.6.0.
+	// The advertised addresses of all members, as that node knows them.
 	MemberAddrs   []string `protobuf:"bytes,3,rep,name=member_addrs,json=memberAddrs,proto3" json:"member_addrs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

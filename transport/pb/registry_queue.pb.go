@@ -40,15 +40,14 @@ type ClaimNextRequest struct {
 	// How many of the processes the caller cannot start at once. For those, the claim stops at the
 	// first process that a short delay or the caller's death could harm. It excludes wait_ms.
 	Prefetch int64 `protobuf:"varint,8,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
-	// The caller's versions for some of the kinds. A process with a handler version goes only to a claim
-	// with at least that version. Needs format 4.
+	// The caller's versions for some of the kinds. A process with a handler version goes only to a
+	// claim with at least that version.
 	HandlerVersions []*HandlerVersion `protobuf:"bytes,9,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// The caller uses ParentLink.key_id. Otherwise it gets no process that has one.
 	DerivesKeys bool `protobuf:"varint,10,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
-	// The owner gets at most one process at a time whose last two leases were lost. Before storage
-	// format 4 it has no effect.
+	// The owner gets at most one process at a time whose last two leases were lost.
 	IsolateCrashes bool `protobuf:"varint,11,opt,name=isolate_crashes,json=isolateCrashes,proto3" json:"isolate_crashes,omitempty"`
-	// The caller's workflows for some of the kinds. Needs format 5.
+	// The caller's workflows for some of the kinds.
 	Workflows     []*WorkflowHandler `protobuf:"bytes,12,rep,name=workflows,proto3" json:"workflows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -454,7 +453,7 @@ type ReleaseForRetryRequest struct {
 	Failure *RunFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The holder did nothing with the process. A first dispatch then counts as no attempt.
 	Unstarted bool `protobuf:"varint,5,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
-	// The failure is shown and backs off, but uses no attempt. Needs format 4.
+	// The failure is shown and backs off, but uses no attempt.
 	Uncounted     bool `protobuf:"varint,6,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -681,11 +680,11 @@ type UpdateProcessRequest struct {
 	EventTypes []*ProcessEventType `protobuf:"bytes,5,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
 	// Replaces the limit keys of the process. A live lease keeps its current keys.
 	LimitKeys *LimitKeys `protobuf:"bytes,6,opt,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
-	// Confirms a provisional suspension, or wakes the process. Needs format 4.
+	// Confirms a provisional suspension, or wakes the process.
 	Suspension *SuspensionUpdate `protobuf:"bytes,7,opt,name=suspension,proto3" json:"suspension,omitempty"`
-	// Makes a strict job lenient. Needs format 4.
+	// Makes a strict job lenient.
 	Lenient bool `protobuf:"varint,8,opt,name=lenient,proto3" json:"lenient,omitempty"`
-	// Makes the call fail with ReplayConflict unless the process has this policy. Needs format 4.
+	// Makes the call fail with ReplayConflict unless the process has this policy.
 	IfPolicy      *ProcessPolicy `protobuf:"bytes,9,opt,name=if_policy,json=ifPolicy,proto3" json:"if_policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

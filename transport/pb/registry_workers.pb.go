@@ -354,9 +354,9 @@ type ListWorkersResponse struct {
 	// The versions in use, for the kinds of which a job or a worker has a version above 0.
 	HandlerVersions []*HandlerVersionCount `protobuf:"bytes,7,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// Whether the caller may use the kind of the request. If not, this and other lists omit the kind.
-	// Unset without a kind, without authentication, and in 0.3.0.
+	// Unset without a kind or without authentication.
 	KindAllowed *bool `protobuf:"varint,8,opt,name=kind_allowed,json=kindAllowed,proto3,oneof" json:"kind_allowed,omitempty"`
-	// The number of workers that claim without derives_keys, as those of 0.3.0 and older do.
+	// The number of workers that claim without derives_keys.
 	Outdated      uint64 `protobuf:"varint,9,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

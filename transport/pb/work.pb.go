@@ -376,10 +376,10 @@ type Parking struct {
 	// At most 256 conditions, on at most 20,000 processes in all.
 	Children []*ChildWait `protobuf:"bytes,5,rep,name=children,proto3" json:"children,omitempty"`
 	// A branch of the handler may still be running, so the process wakes by itself unless the worker
-	// confirms the suspension. Needs format 4.
+	// confirms the suspension.
 	Provisional bool `protobuf:"varint,6,opt,name=provisional,proto3" json:"provisional,omitempty"`
-	// The names of the signals and questions that a job waits for, for its view: each at most 16 of 256
-	// bytes. They wake nothing, and are dropped before format 4.
+	// The names of the signals and questions that a job waits for, for its view: each at most 16 of
+	// 256 bytes. They wake nothing. A job that was suspended before format 4 has none.
 	Signals   []string `protobuf:"bytes,7,rep,name=signals,proto3" json:"signals,omitempty"`
 	Questions []string `protobuf:"bytes,8,rep,name=questions,proto3" json:"questions,omitempty"`
 	// Waits until one of the lease's requests for a permit stops waiting.
@@ -729,11 +729,9 @@ type ProcessRuns struct {
 	Parked      *Parking `protobuf:"bytes,5,opt,name=parked,proto3" json:"parked,omitempty"`
 	// The most recent past leases, newest last.
 	PastLeases []*PastLease `protobuf:"bytes,6,rep,name=past_leases,json=pastLeases,proto3" json:"past_leases,omitempty"`
-	// The steps of a running job that have a failed attempt and no outcome yet:
-	// at most 8, the newest last. Needs format 3.
+	// The steps of a running job that have a failed attempt and no outcome yet: at most 8, the newest last.
 	FailingSteps []*StepFailure `protobuf:"bytes,7,rep,name=failing_steps,json=failingSteps,proto3" json:"failing_steps,omitempty"`
 	// The last 4 warnings that workers recorded for the job, the newest last.
-	// Needs format 3.
 	Warnings []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Set by a cancel request that did not finish the process at once, came from its parent, or was
 	// forced.
@@ -1573,12 +1571,12 @@ type ParentLink struct {
 	Depth uint64 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
 	// The parent's idempotency key for the spawn. If it is set, the keys of the child's steps derive
 	// from it and key_epoch, and not from the child's ID. A registration gives the path of the spawn,
-	// which the registry replaces with that key. Needs format 4.
+	// which the registry replaces with that key.
 	KeyId string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// The child's latest generation that discarded steps, or 0. The registry sets it.
 	KeyEpoch uint64 `protobuf:"varint,7,opt,name=key_epoch,json=keyEpoch,proto3" json:"key_epoch,omitempty"`
 	// Implies cleanup. The child also outlives a parent that is canceled without force, and its root
-	// is not pruned until it has finished. Needs format 4.
+	// is not pruned until it has finished.
 	Compensating  bool `protobuf:"varint,8,opt,name=compensating,proto3" json:"compensating,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1944,9 +1942,9 @@ type Budget struct {
 	Amounts []*Amount              `protobuf:"bytes,1,rep,name=amounts,proto3" json:"amounts,omitempty"`
 	// A step that exhausts the budget waits for RaiseBudget instead of failing.
 	Wait bool `protobuf:"varint,2,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Cancels the job when reported usage overdraws the budget. It needs storage format 5.
+	// Cancels the job when reported usage overdraws the budget.
 	Cancel bool `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	// Only an operator may raise the budget. It needs storage format 5.
+	// Only an operator may raise the budget.
 	Locked        bool `protobuf:"varint,4,opt,name=locked,proto3" json:"locked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
