@@ -31,17 +31,17 @@ stage-python-lint() {
 
 # The numbered stages share the files that no other stage names.
 stage-python() {
-	local -A files=(
+	local -A patterns=(
 		[agents]='test_agent_*.py test_openai_agents.py test_pydantic_ai.py'
 		[replay]='test_replay*.py'
 		[sql]='test_sql*.py'
 		[workflows]='test_workflow*.py'
 	)
 	local named
-	if [ -n "${files[$1]:-}" ]; then
-		python_tests --override-ini "python_files=${files[$1]}"
+	if [ -n "${patterns[$1]:-}" ]; then
+		python_tests --override-ini "python_files=${patterns[$1]}"
 	else
-		read -ra named <<<"${files[*]}"
+		read -ra named <<<"${patterns[*]}"
 		python_shard "$1" "${named[@]/#/--ignore-glob=*/}"
 	fi
 }

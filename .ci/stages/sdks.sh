@@ -1,6 +1,5 @@
 # What the stages of both SDKs share, and the stages that test them together.
 
-checkout=$PWD
 copy=$scratch/source
 
 # commit DIR FLAG...
