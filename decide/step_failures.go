@@ -50,7 +50,7 @@ func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 func failingStepsOf(records Records, processID string) []registry.StepFailure {
 	switch records := records.(type) {
 	case *fsm.Machine:
-		failing, _ := records.FailingSteps(processID)
+		failing := records.FailingSteps(processID)
 		return failing
 	case *batchRecords:
 		failing := failingStepsOf(records.Records, processID)

@@ -11,8 +11,8 @@ import (
 // This file reacts to usage that a budget could not prevent, because no step estimated it. See spec
 // 13.3. Its texts and events are stored, so they change with a format only.
 
-// BudgetControlFormat is the first format in which budgets warn, cancel and record their raises.
-const BudgetControlFormat = 5
+// budgetControlFormat is the first format in which budgets warn, cancel and record their raises.
+const budgetControlFormat = 5
 
 // maxQuotedIDBytes leaves room for the rest of a warning or a reason.
 const maxQuotedIDBytes = 128

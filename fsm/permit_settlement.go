@@ -54,7 +54,7 @@ func (s *state) noteSettlement(c *AppendEvent, command Command) {
 
 // noteLeaseChange is called for each new version of an existing process.
 func (s *state) noteLeaseChange(old, p *process) {
-	if s.Format >= BudgetControlFormat && !old.ended() && p.ended() && hasBudget(p.common) {
+	if s.Format >= budgetControlFormat && !old.ended() && p.ended() && hasBudget(p.common) {
 		s.permitEvents = append(s.permitEvents, permitEvent{processID: p.id, finished: true})
 	}
 	if old.lease == nil && old.ended() == p.ended() || !p.requiresHints && !p.awaitsPermits() {
@@ -106,7 +106,7 @@ func (s *state) settle(event permitEvent) {
 		p.lease.SettledRun = settlement.Run
 		s.put(old, &p)
 	}
-	if s.Format >= BudgetControlFormat {
+	if s.Format >= budgetControlFormat {
 		s.reviewOverdrafts(event.processID, charge)
 	}
 }

@@ -205,7 +205,7 @@ func (v View) ListSchedules(request registry.PageRequest) (registry.Page[registr
 }
 
 // LastProcess returns the greatest process ID that has the prefix and is less than before, or "".
-// It considers only processes of the kind, or of any kind if that is empty, created by createdByMs.
+// It considers only processes of the kind, created by createdByMs.
 // It scans a bounded number of processes.
 func (v View) LastProcess(kind, prefix, before string, createdByMs uint64) (last string) {
 	looked := 0
@@ -214,7 +214,7 @@ func (v View) LastProcess(kind, prefix, before string, createdByMs uint64) (last
 		if !strings.HasPrefix(id, prefix) || looked > registry.MaxPageExamined {
 			return false
 		}
-		if id < before && (kind == "" || p.common.Identity.Kind == kind) && p.createdAtMs <= createdByMs {
+		if id < before && p.common.Identity.Kind == kind && p.createdAtMs <= createdByMs {
 			last = id
 		}
 		return last == ""

@@ -81,14 +81,12 @@ func stepFactsSize(runs *registry.ProcessRuns) (size int) {
 	return size
 }
 
-// FailingSteps returns the failing steps of a process, which must not be changed, and whether the
-// cluster's format allows a [StepEffect].
-func (m *Machine) FailingSteps(id string) (failing []registry.StepFailure, supported bool) {
+// FailingSteps returns the failing steps of a process, which must not be changed.
+func (m *Machine) FailingSteps(id string) (failing []registry.StepFailure) {
 	m.Read(func(v View) {
 		if p, ok := v.state.processes.Get(id); ok && p.ran != nil {
 			failing = p.ran.FailingSteps
 		}
-		supported = v.state.Format >= 3
 	})
-	return failing, supported
+	return failing
 }
