@@ -54,8 +54,8 @@ const (
 	FailureNotDeterministic = "not_deterministic"
 	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
 	FailureReplayRestarted = "replay_restarted"
-	// FailureUnsupported means that a call or one of its options needs a feature that the cluster
-	// lacks until it is upgraded.
+	// FailureUnsupported means that a call needs a feature that the cluster, or a Go worker's own
+	// registry, lacks.
 	FailureUnsupported = "unsupported"
 	// FailureChildDeleted means that a child was deleted before its parent read its result.
 	FailureChildDeleted = "child_deleted"

@@ -13,7 +13,7 @@ var maySkip = []string{
 	"internal/app/console/screenshots_test.go", // writes files on request
 	"internal/e2e/release_record_test.go",      // writes files on request
 	"internal/testkit/prereqtest/prereqtest.go",
-	"internal/testkit/release/releasetest/releasetest.go", // writes files on request, and selects releases
+	"internal/testkit/release/releasetest/releasetest.go", // writes files on request
 	"internal/testkit/slowtest/slowtest.go",
 	"jepsen/internal/runtimeoverlay/spin_test.go", // the stage simulation reports an unsupported Go
 	"registry/json_canonical_test.go",             // a generated case that does not apply
