@@ -134,6 +134,7 @@ function inject(context: otel.SpanContext, labels: Record<string, string>): void
 function extract({ traceparent = "", tracestate }: Readonly<Record<string, string>>): otel.Context {
   const [, traceId = "", spanId = "", flags = ""] =
     /^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(?:-|$)/.exec(traceparent) ?? [];
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- its replacement would need a second package
   const traceState = tracestate ? otel.createTraceState(tracestate) : undefined;
   const context = { traceId, spanId, traceFlags: parseInt(flags, 16), traceState, isRemote: true };
   return otel.isSpanContextValid(context) ? otel.trace.setSpanContext(otel.ROOT_CONTEXT, context) : otel.ROOT_CONTEXT;

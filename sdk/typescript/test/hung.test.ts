@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import type { Ending, WorkerOptions } from "holdfast-sdk";
-import { call, deferred, eventually, finishElsewhere, Fixture, proxy, sharedNode, warningsOf } from "./helpers.js";
+import { call, deferred, eventually, finishElsewhere, Fixture, sharedNode, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 const shortGrace = { HOLDFAST_TEST_GRACE_MS: "20" };

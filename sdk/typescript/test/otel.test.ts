@@ -48,6 +48,7 @@ test("a trace goes from the submitter through attempts and steps to a child", as
     traceId: "1".repeat(32),
     spanId: "2".repeat(16),
     traceFlags: 1,
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- as in the SDK
     traceState: createTraceState("a=b"),
   };
   const { id } = await context.with(trace.setSpanContext(ROOT_CONTEXT, remote), () => job.submit("secret"));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Amounts, PauseKey, RetryableError, type Run, type StepOptions } from "holdfast-sdk";
+import { type Amounts, PauseKey, RetryableError, type Run } from "holdfast-sdk";
 import { call, codeOf, deferred, eventually, Fixture, proxy, recordOf } from "./helpers.js";
 import { sharedNode, suspended, warningsOf } from "./helpers.js";
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type AskOptions, type Holdfast, type Question, type Run, type Schema, Snooze } from "holdfast-sdk";
 import { z } from "zod";
-import { block, eventually, Fixture, proxy, sharedNode, suspended, warningsOf } from "./helpers.js";
+import { eventually, Fixture, proxy, sharedNode, suspended, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 const withinMs = 60_000;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Holdfast, type StepOptions, type SubmitOptions, type WorkflowRun } from "holdfast-sdk";
-import { call, eventually, proxy } from "./helpers.js";
+import { call, eventually } from "./helpers.js";
 import { dayMs, decline, Harness, type Program, silent } from "./workflow-helpers.js";
 
 const h = new Harness();

@@ -1,4 +1,4 @@
-import { type Details, detailsOf } from "../jobs/details.js";
+import { detailsOf } from "../jobs/details.js";
 import { backoffSpec } from "../jobs/options.js";
 import { displayPath, endPath } from "../jobs/path.js";
 import { Meter, type Needs, needsOf } from "../jobs/permits.js";

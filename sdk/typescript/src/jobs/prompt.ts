@@ -48,7 +48,7 @@ export function promptOf(
   options: AskOptions,
   schema: Schema | undefined,
 ): wire.Prompt | undefined {
-  const { title, payload, jsonSchema, validate, approvers } = options;
+  const { title, payload, jsonSchema, validate } = options;
   if (!schema && !validate) {
     const advice = 'pass `schema: Boolean` or a validator, or the answer "no" would pass for an approval';
     attempt.warnings.add(codes.answerUnchecked, `a question has no schema: ${advice}`);
