@@ -51,7 +51,7 @@
 //     leadership_transfer.go
 //   - Time: leader_clock.go, clock_skew.go
 //   - Bootstrap, membership and upgrades: bootstrap*.go, node_identity.go, membership.go,
-//     standby.go, format_upgrade.go
+//     standby.go, format_upgrade.go, format_floor.go
 //   - The data directory: storage.go, stable_store.go, last_applied.go, startup_check.go,
 //     disk_fail_stop.go
 //   - Snapshots and log compaction: snapshot_*.go, log_compaction.go, log_expiry.go,

@@ -108,18 +108,19 @@ func (s *handshaker) noteFormat(entry *raft.Log) {
 	}
 }
 
-// rejectRollingUpgrade returns errRollingUpgrade if this node's cluster still has an old format, and
-// a running member that reads no newer one. A follower considers only its leader: one that reads the
-// oldest served format checks the other members itself, and may have raised the format a moment ago.
+// rejectRollingUpgrade returns errRollingUpgrade if this node's cluster still has an old format, and a
+// running member that reads no newer one.
 func (s *handshaker) rejectRollingUpgrade() error {
 	if s.hasServedFormat() {
 		return nil
 	}
-	ids := s.memberIDs()
-	if leader := s.raft.leaderID(); leader != "" {
-		ids = []string{leader}
+	members := s.greetingsOf(s.memberIDs())
+	// A leader sends no greeting while it applies a long raise, so its format is unknown until then.
+	leader := s.raft.leaderID()
+	if _, greeted := members[leader]; leader != "" && !greeted {
+		return nil
 	}
-	return rejectOldNodes(s.greetingsOf(ids))
+	return rejectOldNodes(members)
 }
 
 func (s *handshaker) memberIDs() (ids []string) {

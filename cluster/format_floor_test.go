@@ -107,15 +107,6 @@ func TestFormatFloor_MajorityRaisesOldFormat(t *testing.T) {
 	})
 }
 
-func TestFormatFloor_LeaderExitsBesideOldMember(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		c := newOldCluster(t)
-		c.n3Reads.Store(6)
-		wantRollRejected(t, <-c.fatals)
-		c.wantOldFormat()
-	})
-}
-
 func TestFormatFloor_NodeDoesNotStartBesideOldMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newOldCluster(t)
@@ -139,6 +130,17 @@ func TestFormatFloor_NodeExitsWhenOldMemberStartsLater(t *testing.T) {
 		c.start("n3", c.peers)
 		c.partition("n3")
 		wantRollRejected(t, <-c.fatals)
+	})
+}
+
+// The follower exits too, because a leader of 0.7.0 would serve an old format without this check.
+func TestFormatFloor_LeaderAndFollowerExitBesideOldMember(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newOldCluster(t)
+		c.n3Reads.Store(6)
+		wantRollRejected(t, <-c.fatals)
+		wantRollRejected(t, <-c.fatals)
+		c.wantOldFormat()
 	})
 }
 
