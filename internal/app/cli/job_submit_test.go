@@ -112,6 +112,13 @@ func TestJobSubmit_Signal(t *testing.T) {
 	}
 }
 
+func TestJobSubmit_JoinedFilesNameTheMark(t *testing.T) {
+	got := newDesk(t).run("job", "submit", "k", "--jobs", writeConfig(t, "\ufeff{}\n\ufeff{}\n"))
+	if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "line 2 begins with a byte order mark") {
+		t.Errorf("%+v", got)
+	}
+}
+
 func TestJobSubmit_FileEncodings(t *testing.T) {
 	const lines = "\ufeff" + `{"id":"a","input":"é","labels":{"team":"own"},"limit_keys":["z"]}` + "\r\n\r\n \t\n" + `{"id":"b","kind":"other","priority":0}` + "\r\n" + `{"id":""}`
 	var wide []byte

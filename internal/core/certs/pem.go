@@ -14,7 +14,11 @@ import (
 // maxFileBytes limits the size of a PEM file, which is normally a few kilobytes.
 const maxFileBytes = 1 << 20
 
-func readFile(path string) ([]byte, error) { return userinput.ReadFile(path, maxFileBytes) }
+// readFile drops every byte order mark, because a CA is replaced by appending one file to another.
+func readFile(path string) ([]byte, error) {
+	text, err := userinput.ReadFile(path, maxFileBytes)
+	return bytes.ReplaceAll(text, []byte("\ufeff"), nil), err
+}
 
 // ErrOnlyKey is returned for a file that holds a private key and no certificate.
 var ErrOnlyKey = errors.New("found a private key but no certificate")
@@ -45,6 +49,9 @@ func parseCertificates(path string, raw []byte) ([]*x509.Certificate, error) {
 		found = append(found, c)
 	}
 	if len(found) > 0 {
+		if before, _, mixed := bytes.Cut(raw, []byte{0}); mixed {
+			return nil, fmt.Errorf("%s: line %d: a part of the file is UTF-16: save each part as UTF-8, and join them again", path, 1+bytes.Count(before, []byte("\n")))
+		}
 		return found, nil
 	}
 	if keyBlock(raw) != nil {
@@ -88,7 +95,7 @@ func checkBlocks(path string, raw []byte) error {
 		indent := before[bytes.LastIndexByte(before, '\n')+1:]
 		block, _ := pem.Decode(append([]byte(begin), part...))
 		if (block == nil || len(indent) > 0) && !bytes.HasPrefix(indent, []byte("#")) {
-			return fmt.Errorf("%s: line %d: the PEM block is incomplete or damaged, or follows other text such as an indent or a byte order mark: copy it again, with its line breaks", path, line)
+			return fmt.Errorf("%s: line %d: the PEM block is indented, incomplete or damaged: copy it again, with its line breaks", path, line)
 		}
 	}
 	return nil

@@ -10,7 +10,7 @@ func TestBundlesKeepEveryCertificate(t *testing.T) {
 	a, b := string(newAuthority(t).Pair().Cert), string(newAuthority(t).Pair().Cert)
 	wide := "\xff\xfe" + strings.Join(strings.Split(a+b, ""), "\x00") + "\x00"
 	for name, content := range map[string]string{
-		"byte order mark":   "\ufeff" + a + b,
+		"byte order marks":  "\ufeff" + a + "\ufeff" + b,
 		"CRLF":              strings.ReplaceAll(a+b, "\n", "\r\n"),
 		"Latin-1 comments":  "# M\xfcller\n" + a + b,
 		"a commented block": "# -----BEGIN CERTIFICATE-----\n" + a + b,
@@ -27,10 +27,10 @@ func TestBundlesKeepEveryCertificate(t *testing.T) {
 func TestADamagedBundleIsRejected(t *testing.T) {
 	good := string(newAuthority(t).Pair().Cert)
 	for name, content := range map[string]string{
-		"a second byte order mark": good + "\ufeff" + good,
-		"an indented block":        good + " " + good,
-		"no line break":            strings.TrimSpace(good) + good,
-		"bare carriage returns":    strings.ReplaceAll(good+good, "\n", "\r"),
+		"appended UTF-16":       good + "\xff\xfe" + strings.Join(strings.Split(good, ""), "\x00") + "\x00",
+		"an indented block":     good + " " + good,
+		"no line break":         strings.TrimSpace(good) + good,
+		"bare carriage returns": strings.ReplaceAll(good+good, "\n", "\r"),
 	} {
 		if _, err := parseCertificates("ca.pem", []byte(content)); err == nil || !strings.HasPrefix(err.Error(), "ca.pem: line ") {
 			t.Errorf("%s: %v", name, err)

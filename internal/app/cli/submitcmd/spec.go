@@ -104,6 +104,9 @@ func (g *group) readJobs(ctx context.Context, file string, defaults *jobSpec) ([
 		if text = bytes.TrimRight(text, " \t\r\n"); len(text) == 0 {
 			continue
 		}
+		if bytes.HasPrefix(text, []byte("\ufeff")) {
+			return nil, cmdline.Usagef("--jobs", "%s: line %d begins with a byte order mark: submit the files separately instead of joining them", sourceName(file), spec.line)
+		}
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("nothing was submitted: %w", err)
 		}
