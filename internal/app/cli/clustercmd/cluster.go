@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
@@ -148,7 +149,12 @@ func statusRows(t *ui.Table, report *clusterReport) {
 	for _, m := range report.Members {
 		format = max(format, m.Format)
 	}
-	t.Row("format", ui.Number(uint64(format)))
+	// A node knows its format only once it has replayed its log, which needs a leader.
+	if report.Leader == "" && format < fsm.OldestServedFormat {
+		t.Row("format", "unknown")
+	} else {
+		t.Row("format", ui.Number(uint64(format)))
+	}
 	t.Row("failure tolerance", fmt.Sprint(report.FailureTolerance))
 	for _, m := range report.Members {
 		if m.ID == report.Leader && m.Error == "" {
