@@ -32,7 +32,7 @@ stage-protos() {
 		return 1
 	}
 	previous=$(grep -m1 -oP '^## [\d.]+ \(\K\w+' CHANGELOG.md)
-	buf breaking --against ".git#ref=$previous" || {
+	buf breaking --against ".git#ref=$(git rev-parse "$previous")" || {
 		echo "the change in transport/pb breaks released clients: docs/design/api-changes.md explains how to make it compatible" >&2
 		return 1
 	}
