@@ -184,7 +184,7 @@ type workerLister interface {
 }
 
 // leadersWorkers returns the leader's list for its totals. It returns nothing if
-// the leader is unreachable or too old, which other findings report.
+// the leader is unreachable, which other findings report.
 func (n *Node) leadersWorkers(ctx context.Context, leader string) (list registry.WorkerList) {
 	query := registry.WorkerQuery{Limit: 1}
 	if leader == n.config.ID {

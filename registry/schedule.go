@@ -151,6 +151,6 @@ type ScheduleRecord struct {
 	// Warnings explain why the schedule may not run when its author expects: an expression means
 	// other days in a crontab, or the rules of its time zone are outdated.
 	Warnings []string `json:"warnings,omitempty"`
-	// Etag identifies Spec, for [ScheduleSpec.IfMatch]. It is empty if the node is too old for that.
+	// Etag identifies Spec, for [ScheduleSpec.IfMatch].
 	Etag string `json:"etag,omitempty"`
 }

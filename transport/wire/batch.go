@@ -14,8 +14,7 @@ func BatchRequest(operations []registry.Operation) (*pb.BatchRequest, error) {
 	return batchRequest(operations, false)
 }
 
-// CompactBatchRequest is like [BatchRequest], but shortens similar registrations. Nodes up to 0.3.0
-// reject those with Unsupported.
+// CompactBatchRequest is like [BatchRequest], but shortens similar registrations.
 func CompactBatchRequest(operations []registry.Operation) (*pb.BatchRequest, error) {
 	return batchRequest(operations, true)
 }

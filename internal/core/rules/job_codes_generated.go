@@ -116,7 +116,7 @@ const (
 	// step with that key.
 	WarningPauseDenied = "pause_denied"
 	// WarningUsageDropped means that usage is not counted, because it was reported after its step had
-	// finished, in another async context, or to a cluster that is too old to count it.
+	// finished, or in another async context.
 	WarningUsageDropped = "usage_dropped"
 	// WarningUsageRounded means that a step has reported a fraction of a unit, which was rounded up.
 	WarningUsageRounded = "usage_rounded"

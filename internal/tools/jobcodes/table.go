@@ -243,7 +243,7 @@ var groups = []group{{
 		remedy: "Raise `PauseKey` in a step that has the key among its limit keys. In Go, this warning has no code",
 	}, {
 		name: "usage_dropped", only: "Python, TypeScript",
-		cause:  "usage is not counted, because it was reported after its step had finished, in another async context, or to a cluster that is too old to count it",
+		cause:  "usage is not counted, because it was reported after its step had finished, or in another async context",
 		remedy: "Report it before the step's function returns. In TypeScript, pass the step's argument to `run.reportUsage`",
 	}, {
 		name: "usage_rounded", only: "Python, TypeScript",

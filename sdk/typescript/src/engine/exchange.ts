@@ -57,7 +57,6 @@ type Advance = (request: Request) => Promise<wire.Status | undefined>;
 /** The records and waits of an attempt, and its side of AdvanceJobs, of which one is in flight at a time. */
 export class Exchange {
   readonly #journal: Journal;
-  /** It is undefined if the cluster cannot store one. */
   readonly #trace: Trace;
   readonly #permits: Permits;
   readonly #advance: Advance;
