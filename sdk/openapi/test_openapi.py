@@ -59,7 +59,8 @@ OPERATIONS = [
 # The optional fields whose generated values would get most requests rejected.
 SELDOM_VALID = {
     *("id", "caused_by", "unique", "debounce", "not_before", "labels", "number"),
-    *("large_input", "cursor", "token"),
+    *("large_input", "large_result", "hints", "approvers", "permit", "cursor", "token"),
+    *("digest", "turn"),  # only for workflows
 }
 
 Json = dict[str, Any]
@@ -217,7 +218,7 @@ class Life:
             if "question" in record and rng.random() < 0.5:
                 record["prompt"] = self._plausible(prompt)
         waits = [self._wait(wait, rng.choice(pending)) for wait in waits if pending]
-        flags = {"suspend": bool(waits) and rng.random() < 0.2, "cleaning_up": rng.random() < 0.3}
+        flags = {"suspend": bool(waits) and rng.random() < 0.6, "cleaning_up": rng.random() < 0.3}
         self._attempt("AdvanceJobs", {"records": records, "waits": waits} | flags)
 
     def finish(self, attempt: Json) -> None:
@@ -269,7 +270,7 @@ class Life:
         return record
 
     def _wait(self, generated: Json, path: str) -> Json:
-        wait = generated | {"path": path, "offer_id": self._offers.get(path, "")}
+        wait = self._plausible(generated) | {"path": path, "offer_id": self._offers.get(path, "")}
         if self._mostly():
             wait["members"] = []
         if self._rng.random() < 0.5:
