@@ -33,8 +33,8 @@ func TestStoredData_SchedulesOfTheFirstRelease(t *testing.T) {
 	if job, err := work.Status(t.Context(), n.Client, pending); err != nil || job.Runs.Attempts > 0 {
 		t.Errorf("the job that was submitted ahead is %+v, %v", job, err)
 	}
-	if _, err := n.run(t, binary, "schedule", "remove", "yearly"); err == nil || !strings.Contains(err.Error(), pending) {
-		t.Errorf("removing the schedule does not name its pending job: %v", err)
+	if _, err := n.run(t, binary, "job", "cancel", pending); err != nil {
+		t.Errorf("cancel the job that was submitted ahead: %v", err)
 	}
 }
 

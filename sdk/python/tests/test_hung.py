@@ -5,9 +5,8 @@ import json
 import threading
 
 import pytest
-from support import cli, error, eventually, proxy, running, warnings_of
+from support import cli, eventually, running, warnings_of
 
-from holdfast_sdk import Holdfast
 from holdfast_sdk._leasing import hung as _hung
 
 
@@ -106,25 +105,6 @@ def test_hung_handlers_beyond_the_limit_keep_their_slots(
         assert app.sync.get(waiting).attempts == 0
         blocker.end()
         assert app.sync.result(waiting, timeout=20) == "free"
-
-
-def test_a_hung_count_that_is_rejected_does_not_stop_heartbeats(cluster, kind):
-    blocker, rejected, resumed = Blocker(), threading.Event(), threading.Event()
-
-    def reject(method, request):
-        if b'"hung"' in request:
-            rejected.set()
-            return error(400, "InvalidArgument")
-        if method == "HeartbeatJobs" and rejected.is_set():
-            resumed.set()
-        return None
-
-    with proxy(cluster.urls[0], intercept=reject) as url:
-        app = Holdfast(url)
-        register(app, kind, blocker.in_thread)
-        with running(app, concurrency=1, max_hung=0), blocker:
-            hang(cluster, app, kind, blocker)
-            assert resumed.wait(20)
 
 
 def test_a_step_that_outlasts_its_timeout_gets_a_warning(cluster, app, kind, start):

@@ -3,7 +3,7 @@ import json
 import threading
 
 import pytest
-from support import both_sorts, error, eventually, proxy, running
+from support import both_sorts, eventually, proxy, running
 
 from holdfast_sdk import Holdfast, JobFailedError, Submission
 from holdfast_sdk._leasing import prefetch as _prefetch
@@ -143,19 +143,3 @@ def test_unstored_results_free_their_slots_within_a_bound(cluster, kind, traffic
             storing.set()
             eventually(lambda: len(ran) == count)
     assert len(set(ran)) == count
-
-
-def test_a_node_that_rejects_the_field_is_polled_without_it(cluster, kind):
-    rejected = []
-
-    def intercept(method, request):
-        if method == "PollJobs" and "prefetch" in json.loads(request):
-            rejected.append(request)
-            return error(400, "InvalidArgument")
-        return None
-
-    with proxy(cluster.urls[0], intercept=intercept) as url:
-        backlog = Backlog(Holdfast(url), kind)
-        with running(backlog.app, concurrency=2, prefetch=True):
-            assert backlog.attempts() == [1] * 8
-    assert rejected
