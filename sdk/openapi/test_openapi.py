@@ -217,6 +217,8 @@ class Life:
         for record in records:
             if "question" in record and rng.random() < 0.5:
                 record["prompt"] = self._plausible(prompt)
+        if rng.random() < 0.3:  # a generated step seldom lives until a replay
+            records.append({"path": f"call {next(self._numbers)}", "result": None})
         waits = [self._wait(wait, rng.choice(pending)) for wait in waits if pending]
         flags = {"suspend": bool(waits) and rng.random() < 0.6, "cleaning_up": rng.random() < 0.3}
         self._attempt("AdvanceJobs", {"records": records, "waits": waits} | flags)
