@@ -364,10 +364,13 @@ func suspendAfterEveryCall(t *testing.T, w *world, kind string) *job {
 	return j
 }
 
-func finishAfterEveryCall(j *job) {
+func finishAfterEveryCall(j *job) { finishWithVersion(j, "2") }
+
+// finishWithVersion finishes a job of suspendAfterEveryCall, whose call "v" has returned this version.
+func finishWithVersion(j *job, version string) {
 	check(j.t, work.Answer(j.t.Context(), j.client, j.id, j.made("open")[0].Number, true))
 	j.signal("go", false)
-	record := j.completes(`[["inner"], "ok", {"caught": "declined"}, 2, null, [true, "timeout"], false, {"caught": "no_answer"},
+	record := j.completes(`[["inner"], "ok", {"caught": "declined"}, ` + version + `, null, [true, "timeout"], false, {"caught": "no_answer"},
 		[[9007199254740993], [2]], {"caught": "broken"}, [["x", true], ["y", false]], "last"]`)
 	j.had(map[string]int{"a/b": 1, "inner": 1, "flaky": 2, "card": 1, "refund": 1, "ignored": 1, "x": 1, "y": 1, "open": 1, "last": 1})
 	starts := slices.DeleteFunc(j.events(), func(e registry.ProcessEvent) bool { return !strings.HasPrefix(e.ReplayKey, "work.start:") })

@@ -3,6 +3,7 @@
 package scenarios
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
@@ -46,8 +47,9 @@ func TestReleasedLenientJobsResume(t *testing.T) {
 					everyCall := w.adopt(t, recorded[language+afterEveryCall])
 					large := w.adopt(t, recorded[language+withLargeValues])
 					killed := w.adopt(t, recorded[language+killedInStep])
+					version := storedVersion(everyCall)
 					w.start(t, language, language)
-					finishAfterEveryCall(everyCall)
+					finishWithVersion(everyCall, version)
 					finishWithLargeValues(large)
 					killed.completes(`[null, [null], [null, "slow", null]]`)
 					killed.wrote("abcd")
@@ -57,4 +59,16 @@ func TestReleasedLenientJobsResume(t *testing.T) {
 			}
 		})
 	}
+}
+
+// storedVersion returns what the call "v" returned when the fixture was recorded. That is 0 instead of
+// the latest version if the job had begun a second attempt by then.
+func storedVersion(j *job) string {
+	var outcome struct{ Value json.RawMessage }
+	for _, event := range j.events() {
+		if event.ReplayKey == "work.outcome:v" {
+			check(j.t, json.Unmarshal(event.Payload, &outcome))
+		}
+	}
+	return string(outcome.Value)
 }
