@@ -168,6 +168,14 @@ func (c *testCluster) leader(leftOut ...string) *Node {
 	return found
 }
 
+func (c *testCluster) makeLeader(id string) *Node {
+	c.eventually(id+" leads", func() bool {
+		leader := c.leader()
+		return leader.config.ID == id || leader.TransferLeadership(c.t.Context(), id) == nil && c.leader().config.ID == id
+	})
+	return c.node(id)
+}
+
 // followers are the nodes other than one.
 func (c *testCluster) others(than *Node) []*Node {
 	var out []*Node
