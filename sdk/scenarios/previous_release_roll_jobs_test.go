@@ -16,7 +16,7 @@ import (
 )
 
 // callersPerWorker is the number of jobs that one worker has at a time during an upgrade.
-const callersPerWorker = 4
+const callersPerWorker = 2
 
 // workload is one kind of job. Each worker has a kind of its own, so that no other can hide its stall.
 type workload struct {
