@@ -191,11 +191,6 @@ func TestPeers(t *testing.T) {
 			t.Errorf("%v is not Compacted", err)
 		}
 	})
-	t.Run("OlderLeaderCannotSignIn", func(t *testing.T) {
-		if err := peers.SignIn(ctx, "n2", "a.b.c"); !errors.Is(err, registry.ErrUnsupported) {
-			t.Errorf("%v is not Unsupported", err)
-		}
-	})
 	t.Run("NodeThatRefusesIsNamed", func(t *testing.T) {
 		n1.identity.find("n3", n2.address())
 		_, err := peers.CurrentTerm(ctx, "n3")

@@ -20,10 +20,10 @@ import (
 // that release's workers and lock holders keep running beside today's.
 func TestPreviousRelease_Roll(t *testing.T) {
 	previous := release.Newest()
+	oldSource := releasedSource(t, previous)
 	oldBinary, err := gobuild.Release(t.Context(), previous, t.TempDir())
 	check(t, err)
 	newBinary := holdfastBinary(t)
-	oldSource := releasedSource(t, previous)
 	newSource := todaysSource(t)
 
 	// The builds come first, so that they do not compete with the load.
