@@ -3,7 +3,7 @@
 #
 # Each stage belongs to one run, and full includes the gate.
 #   gate       must pass for every change, within 20 minutes from empty caches
-#   full       has the remaining tests, and takes at most 45 minutes with warm caches
+#   full       has the tests that find most faults, and takes at most 45 minutes with warm caches
 #   release    builds and installs what a release ships
 #   nightly.*  are long or rarely find anything; the nightly workflow runs each in a job of its own
 #
@@ -43,17 +43,18 @@ $(call stage, static, full,               interpreters servers helm,     manifes
 $(call stage, static, full,               copy,                          site)
 $(call stage, static, release,            modules,                       go-vet-platforms)
 
-$(call stage, shared, gate,               binary postgres npm,           typescript.core typescript.workflows)
-$(call stage, shared, gate,               binary postgres venv,          python.1 python.2 python.agents python.workflows)
+$(call stage, shared, gate,               binary postgres npm,           typescript.core)
+$(call stage, shared, gate,               binary postgres venv,          python.1 python.2)
 $(call stage, shared, gate,               binary postgres,               stored-data)
 $(call stage, shared, gate,               binary,                        go-sql go-roles)
-$(call stage, shared, full,               binary postgres venv,          python.replay python.sql openapi)
-$(call stage, shared, full,               $(sdks),                       guides previous-guides)
+$(call stage, shared, full,               $(sdks),                       previous-guides guides)
+$(call stage, shared, full,               binary postgres venv,          python.workflows python.agents python.replay python.sql openapi)
+$(call stage, shared, full,               binary postgres npm,           typescript.workflows)
 $(call stage, shared, release,            binary,                        debian-package)
 $(call stage, shared, release,            artifacts uv npm,              python-install typescript-install typescript-tutorial)
 $(call stage, shared, nightly.sdks,       $(sdks) chromium,              python-simulation typescript-simulation chat runtimes)
 
-$(call stage, idle,   full,               binary buf helm servers,       go-clockless)
+$(call stage, idle,   nightly.go,         binary buf helm servers,       go-clockless)
 $(call stage, idle,   nightly.race,       binary,                        race-fsm)
 $(call stage, idle,   nightly.faults,     jepsen,                        simulation)
 $(call stage, idle,   nightly.simulation, jepsen,                        simulation-campaign)
@@ -72,6 +73,7 @@ $(call stage, alone,  release,            binary,                        arm64 w
 $(call stage, alone,  nightly.sdks,       $(sdks) jepsen,                scenarios-long sdk-faults)
 $(call stage, alone,  nightly.faults,     jepsen,                        faults.conversations faults.failure-handlers faults.full-state faults.large-state faults.deposed-leader mutants)
 $(call stage, alone,  nightly.faults,     $(sdks) jepsen,                soak-leak)
+$(call stage, alone,  nightly.go,         binary $(optional),            go-long)
 $(call stage, alone,  nightly.race,       binary $(optional),            race race-cli race-new-addresses)
 $(call stage, alone,  nightly.systemd,    jepsen,                        systemd)
 $(call stage, alone,  gate,               binary,                        go-test)

@@ -1,4 +1,4 @@
-# The fault-injection runs. Together they require every situation but tree-expired, for which they
+# The fault-injection runs. With the nightly ones, they require every situation but tree-expired, for which they
 # are too short.
 
 # inject runs a fault-injection test, and repeats it once if it exits with 2, which is no verdict:

@@ -6,6 +6,9 @@ export GORACE=atexit_sleep_ms=100
 # The tests of these packages use no real clock.
 clockless=(./fsm/... ./jepsen/{simtest,internal/simulate,mutants,check} ./internal/core/cron ./internal/testkit/workflowtest ./internal/tools/{apilist,architecture,openapi})
 
+# The slow tests of these take several minutes each.
+long=(./internal/app/{cli,console} ./internal/tools/ci)
+
 # This is the README's command, on a machine that has only Go.
 stage-go-test() { .ci/hide all .ci/test ./...; }
 
@@ -22,12 +25,14 @@ stage-go-clockless() { GOGC=400 .ci/test -tags=slow -timeout=4h "${clockless[@]}
 stage-go-slow() {
 	local all elsewhere packages
 	# The longest packages are first, so that none runs alone at the end.
-	all=$(go list -tags=slow ./internal/e2e ./work ./internal/app/{cli,console} ./internal/tools/ci ./...)
-	elsewhere=$(go list -tags=slow "${clockless[@]}" ./sdk/scenarios)
+	all=$(go list -tags=slow ./internal/e2e ./work ./work/internal/workflow ./internal/app/node ./...)
+	elsewhere=$(go list -tags=slow "${clockless[@]}" "${long[@]}" ./sdk/scenarios)
 	mapfile -t packages < <(grep -vxF "$elsewhere" <<<"$all")
 	# The skipped tests have stages of their own.
 	.ci/test -tags=slow '-skip=^TestStoredData|^TestEveryRoleOnEveryCall$' "${packages[@]}"
 }
+
+stage-go-long() { .ci/test -tags=slow "${long[@]}"; }
 
 # Tests the packages with the most goroutines and locks.
 stage-race-short() {

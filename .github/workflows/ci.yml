@@ -33,8 +33,8 @@ jobs:
         # A release leaves out the campaigns with new seeds, and the virtual machine.
         run: >-
           ${{ fromJSON(
-            github.event_name == 'schedule' && '["full", "release", "nightly.race", "nightly.faults", "nightly.sdks", "nightly.simulation", "nightly.consensus", "nightly.systemd"]'
-            || inputs.full && '["full", "release", "nightly.race", "nightly.faults", "nightly.sdks"]'
+            github.event_name == 'schedule' && '["full", "release", "nightly.go", "nightly.race", "nightly.faults", "nightly.sdks", "nightly.simulation", "nightly.consensus", "nightly.systemd"]'
+            || inputs.full && '["full", "release", "nightly.go", "nightly.race", "nightly.faults", "nightly.sdks"]'
             || '["gate"]') }}
     # .ci/run needs root on Debian, and its tests create namespaces and FUSE mounts.
     container:
