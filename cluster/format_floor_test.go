@@ -72,6 +72,16 @@ func (c *oldCluster) wantOldFormat() {
 	}
 }
 
+// nextFatal returns nil if no node stops.
+func (c *testCluster) nextFatal() error {
+	select {
+	case err := <-c.fatals:
+		return err
+	case <-time.After(patience):
+		return nil
+	}
+}
+
 func wantRollRejected(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, errRollingUpgrade) || !strings.Contains(err.Error(), "n3 (version old, up to format 6)") || !strings.Contains(err.Error(), "stop all nodes") {
@@ -129,7 +139,7 @@ func TestFormatFloor_NodeExitsWhenOldMemberStartsLater(t *testing.T) {
 		c.partition("n1")
 		c.start("n3", c.peers)
 		c.partition("n3")
-		wantRollRejected(t, <-c.fatals)
+		wantRollRejected(t, c.nextFatal())
 	})
 }
 
@@ -138,8 +148,8 @@ func TestFormatFloor_LeaderAndFollowerExitBesideOldMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newOldCluster(t)
 		c.n3Reads.Store(6)
-		wantRollRejected(t, <-c.fatals)
-		wantRollRejected(t, <-c.fatals)
+		wantRollRejected(t, c.nextFatal())
+		wantRollRejected(t, c.nextFatal())
 		c.wantOldFormat()
 	})
 }
@@ -152,7 +162,7 @@ func TestFormatFloor_NoBootstrapWithOldFounder(t *testing.T) {
 		founders := []Peer{{ID: "n1", Addr: "mem-n1"}, {ID: "n3", Addr: "mem-n3"}}
 		c.start("n3", founders)
 		n := c.start("n1", founders)
-		wantRollRejected(t, <-c.fatals)
+		wantRollRejected(t, c.nextFatal())
 		if !n.handshakes.unjoined() {
 			t.Error("the node has bootstrapped a cluster")
 		}
