@@ -12,7 +12,7 @@
 //     of the hostname if that is missing. HOLDFAST_MACHINE is mixed into the digest, so that tests
 //     can simulate separate machines.
 //   - The boot ID comes from the kernel and changes at every boot.
-//   - The start time is field 22 of /proc/PID/stat. It guards against PID reuse.
+//   - The start time is field 22 of /proc/PID/task/PID/stat. It guards against PID reuse.
 //
 // If any of this is unavailable (not Linux, no /proc, or the /proc of another PID namespace), the
 // liveness is opaque, and the owner is never considered dead.

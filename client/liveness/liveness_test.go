@@ -25,7 +25,7 @@ func expect(t *testing.T, got Judgement, verdict registry.HolderVerdict, says st
 func made(t *testing.T) host {
 	t.Helper()
 	h := host{root: t.TempDir(), pid: 7, gone: func(uint32) bool { return true }}
-	for _, dir := range []string{"etc", "proc/self/ns", "proc/sys/kernel/random", "proc/7", "proc/41"} {
+	for _, dir := range []string{"etc", "proc/self/ns", "proc/sys/kernel/random", "proc/7/task/7", "proc/41/task/41"} {
 		if err := os.MkdirAll(filepath.Join(h.root, dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -33,8 +33,8 @@ func made(t *testing.T) host {
 	h.write(t, "etc/machine-id", "3d1219c7\n")
 	h.write(t, "proc/self/status", "Name:\tx\nNStgid:\t7\nNSpid:\t7\nNSpgid:\t7\n")
 	h.write(t, "proc/sys/kernel/random/boot_id", "boot-1\n")
-	h.write(t, "proc/7/stat", statLine(7, "me", "100"))
-	h.write(t, "proc/41/stat", statLine(41, "worker", "555"))
+	h.write(t, "proc/7/task/7/stat", statLine(7, "me", "100"))
+	h.write(t, "proc/41/task/41/stat", statLine(41, "worker", "555"))
 	h.link(t, "pid", "pid:[11]")
 	h.link(t, "time", "time:[22]")
 	return h
@@ -80,13 +80,13 @@ func statLine(pid int, name, start string) string {
 func TestTheStartIsField22AfterTheLastParenthesis(t *testing.T) {
 	h := made(t)
 	for _, name := range []string{"worker", "a b", "", "a) S 1 2 3", ") ) )", "x) ", "(y"} {
-		h.write(t, "proc/41/stat", statLine(41, name, "31415"))
+		h.write(t, "proc/41/task/41/stat", statLine(41, name, "31415"))
 		if start, err := h.start(41); err != nil || start != "31415" {
 			t.Errorf("with the name %q: %q, %v", name, start, err)
 		}
 	}
 	for _, line := range []string{"", "41", "41 (worker)", "41 (worker) S 1 2 3", strings.Replace(statLine(41, "w", "1"), ")", "", 1)} {
-		h.write(t, "proc/41/stat", line)
+		h.write(t, "proc/41/task/41/stat", line)
 		if start, err := h.start(41); err == nil {
 			t.Errorf("%q has the start %q", line, start)
 		}
@@ -110,7 +110,7 @@ func TestWhereALivenessIsOpaque(t *testing.T) {
 			h.write(t, "proc/self/ns/time", "")
 		}},
 		{"without any name of the machine", func(t *testing.T, h host) { h.remove(t, "etc/machine-id") }},
-		{"with a stat line of its own that ends early", func(t *testing.T, h host) { h.write(t, "proc/7/stat", "7 (me) S 1") }},
+		{"with a stat line of its own that ends early", func(t *testing.T, h host) { h.write(t, "proc/7/task/7/stat", "7 (me) S 1") }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			h := made(t)
@@ -183,13 +183,13 @@ func TestWhatIsNotDeath(t *testing.T) {
 			h.gone = func(uint32) bool { return false }
 		}, "cannot inspect process"},
 		{"a stat line that cannot be read", func(t *testing.T, h *host, _ *registry.LeaseOwnerLiveness) {
-			h.remove(t, "proc/41/stat")
-			if err := os.Mkdir(filepath.Join(h.root, "proc/41/stat"), 0o700); err != nil {
+			h.remove(t, "proc/41/task/41/stat")
+			if err := os.Mkdir(filepath.Join(h.root, "proc/41/task/41/stat"), 0o700); err != nil {
 				t.Fatal(err)
 			}
 		}, "cannot inspect process"},
 		{"a stat line that makes no sense", func(t *testing.T, h *host, _ *registry.LeaseOwnerLiveness) {
-			h.write(t, "proc/41/stat", "41 (worker) S 1 2")
+			h.write(t, "proc/41/task/41/stat", "41 (worker) S 1 2")
 		}, "cannot inspect process"},
 		{"a holder without a pid", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.PID = 0 }, "missing"},
 		{"a holder with a pid that no process has", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.PID = 1 << 31 }, "missing"},
@@ -223,7 +223,7 @@ func TestSelfIsReadAgainAfterASecond(t *testing.T) {
 	h, now := made(t), time.Now()
 	var cache selfCache
 	cache.read(h, now)
-	h.write(t, "proc/7/stat", statLine(7, "restored", "200"))
+	h.write(t, "proc/7/task/7/stat", statLine(7, "restored", "200"))
 	if start := cache.read(h, now.Add(time.Second-1)).ProcessStart; start != "100" {
 		t.Errorf("within the second the start is %q", start)
 	}

@@ -100,8 +100,11 @@ func (h host) machine() (string, error) {
 // start returns the start time of a process, field 22 of its stat line. Field 2
 // is the command name in parentheses. It can contain anything, so fields are
 // counted from the last ") ".
+//
+// The line is that of the main thread, which has the same start time as the process. Under
+// qemu-user, a process reads a fake start time in its own /proc/PID/stat, and would be judged dead.
 func (h host) start(pid uint32) (string, error) {
-	stat, err := h.read(fmt.Sprintf("proc/%d/stat", pid))
+	stat, err := h.read(fmt.Sprintf("proc/%[1]d/task/%[1]d/stat", pid))
 	if err != nil {
 		return "", err
 	}
