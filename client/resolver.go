@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"reflect"
 	"slices"
 	"time"
 
@@ -22,8 +23,12 @@ const (
 	calmInterval = 30 * time.Second
 )
 
-// builtinDNS is gRPC's resolver. An application that registers its own keeps that.
-var builtinDNS = resolver.Get("dns")
+// hasBuiltinDNS reports whether the scheme "dns" has gRPC's resolver, and not one of the application.
+// Only the type tells, because the application may register its own before this package is initialized.
+func hasBuiltinDNS() bool {
+	of := reflect.TypeOf(resolver.Get("dns"))
+	return of.Kind() == reflect.Pointer && of.Elem().PkgPath() == "google.golang.org/grpc/internal/resolver/dns"
+}
 
 // isName reports whether the host of an address has to be looked up.
 func isName(addr string) bool {

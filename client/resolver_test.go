@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/holdfast-registry/holdfast/client/testdata/owndns"
 	"github.com/holdfast-registry/holdfast/internal/testkit/simtime"
 	"github.com/holdfast-registry/holdfast/internal/testkit/sockettest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -153,5 +154,20 @@ func TestResolver_ProxyGetsTheName(t *testing.T) {
 	}
 	if host := <-requested; host != "node.test:7400" {
 		t.Errorf("the proxy was asked for %s", host)
+	}
+}
+
+// The test runs itself in a child process, where package owndns registers a resolver before this
+// package is initialized.
+func TestResolver_ApplicationKeepsItsOwn(t *testing.T) {
+	if os.Getenv(owndns.Variable) != "" {
+		noDNS := func(o *options) { o.lookUp = (&fakeDNS{}).lookUp }
+		mustCall(t, mustDial(t, []string{"node.test:7400"}, noDNS), readCall)
+		return
+	}
+	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	child.Env = []string{owndns.Variable + "=" + newFakeNode(t, ok(registry.AnswerInfo{})).addr}
+	if output, err := child.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
 	}
 }
