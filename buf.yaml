@@ -16,3 +16,8 @@ lint:
 breaking:
   use:
     - FILE
+    # A field that no guide shows may go, if neither its number nor its name can be used again.
+    - FIELD_NO_DELETE_UNLESS_NAME_RESERVED
+    - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
+  except:
+    - FIELD_NO_DELETE

@@ -38,11 +38,6 @@ func (l nodeLog) WaitForTurn(ctx context.Context, call *lockqueue.Call) (out loc
 	if r == nil {
 		return lockqueue.Outcome{Err: l.leader.notLeader()}
 	}
-	if call.Temporary {
-		if _, err := l.encode(ctx, r, fsm.Command{Body: &fsm.RegisterProcess{Temporary: true}}); err != nil {
-			return lockqueue.Outcome{Err: err}
-		}
-	}
 	if err := l.checkSeen(ctx, &call.Claim); err != nil {
 		return lockqueue.Outcome{Err: err}
 	}

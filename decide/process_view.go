@@ -5,7 +5,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -23,7 +22,6 @@ func addViews(ctx context.Context, v fsm.View, records []registry.ProcessRecord)
 func viewOf(v fsm.View, record *registry.ProcessRecord, caller *registry.Caller) *registry.ProcessView {
 	view := jobs.ViewOf(record, v.Lease(record.ID, caller), v.Position().ClockMs)
 	view.RanOnce = v.RanOnce(record.ID)
-	view.Lock = rules.IsLock(&record.ProcessRegistration)
 	if record.Serial != nil {
 		blocker := v.Blocker(record.Serial.Key)
 		view.Blocking = blocker == record.ID

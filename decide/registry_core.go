@@ -120,6 +120,9 @@ func (r *Registry) propose(ctx context.Context, decide Decision) (fsm.Result, er
 		decide = decide.inSession(header)
 	}
 	decide = decide.by(callerOf(ctx))
+	if options := registry.OptionsFrom(ctx); options.WithoutLocks {
+		decide = decide.withoutLocks(options.Caller)
+	}
 	for range maxDecisions {
 		result, err := r.log.Propose(ctx, decide)
 		if isLateAnswer(err) {

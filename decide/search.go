@@ -30,7 +30,7 @@ func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQu
 		if ctx.Err() != nil {
 			return registry.SearchResult{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call was canceled before all processes were scanned")
 		}
-		if err := r.log.Read(part, next); err != nil {
+		if err := r.read(part, "", next); err != nil {
 			return registry.SearchResult{}, err
 		}
 	}

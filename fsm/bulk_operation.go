@@ -234,6 +234,7 @@ const (
 	RefusedPruned    = "pruned"
 	RefusedOtherLife = "other_life"
 	refusedEnded     = "ended"
+	refusedLock      = "lock"
 	refusedEvent     = "event_refused"
 )
 
@@ -249,6 +250,8 @@ func (s *state) changeRunning(b *bulk, id string, body Body) {
 		item.Refusal = RefusedOtherLife
 	case p.ended():
 		item.Refusal = refusedEnded
+	case s.isLock(p): // it has become one since it was selected
+		item.Refusal = refusedLock
 	case body.apply(s, Command{}).Refusal != nil:
 		item.Refusal = refusedEvent
 	}

@@ -165,11 +165,11 @@ func (v View) Recovered(b *Bulk, item BulkItem) bool {
 	return ok && p.succeeds(item.Life) && !p.ended() && !newMatcher(problem, 0).matches(v.state, p)
 }
 
-// isFor reports whether the action applies to a process. It never does to a generation that began
-// or finished after the bulk operation started.
+// isFor reports whether the action applies to a process. It never does to a lock, or to a generation
+// that began or finished after the bulk operation started.
 func (b *Bulk) isFor(p *process) bool {
 	switch {
-	case p.origin() > b.Revision:
+	case p.lock, p.origin() > b.Revision:
 		return false
 	case b.Spec.Action.Continues():
 		return p.ended() && !p.succeeded() && (p.revision <= b.Revision || p.terminal.OccurredAtMs < b.BeganAtMs)

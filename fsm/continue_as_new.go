@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -91,7 +92,7 @@ func (c *ContinueAsNew) apply(s *state, command Command) Result {
 }
 
 func (c *ContinueAsNew) refusal(s *state, p *process, command Command) *registry.Error {
-	if refusal := checkFence(command, p, true); refusal != nil {
+	if refusal := cmp.Or(checkFence(command, p, true), s.checkHolder(command, p)); refusal != nil {
 		return refusal
 	}
 	switch {
@@ -139,6 +140,7 @@ func (c *ContinueAsNew) nextGeneration(s *state, old *process, large *registry.L
 		registration.Parent.KeyEpoch++
 	}
 	s.register(p, registration, old.ancestorKey())
+	s.markLock(p, old.lock)
 	p.setRootLife(old.rootLife)
 	p.setBudgets(old.budgets)
 	lineage := old.lineage.value()

@@ -40,7 +40,7 @@
 //
 //   - Processes, and the check of a write's fence: process.go, process_row.go, process_update.go
 //   - Leases and fencing tokens: lease.go, lease_holders.go, pruned_lease.go
-//   - Locks: lock.go, temporary_lock.go
+//   - Locks: lock.go, lock_bound.go, lock_query.go, temporary_lock.go
 //   - Event logs and wakes: process_event*.go
 //   - Handle grants: handle_grant.go
 //   - Queries and statistics: process_filter.go, search.go, pagination.go, needs_attention.go,

@@ -79,6 +79,10 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		}
 		return fmt.Sprintf("process lease for `%s` is missing or expired", f.ProcessID)
 	case registry.CodeFenced:
+		if f.Field == rules.FieldLock {
+			return fmt.Sprintf("lock `%s` is held, so only its holder can finish it, with the fence of its lease: stop the holder, or run `holdfast lease release --force %s`",
+				f.ProcessID, rules.ShellWord(f.ProcessID))
+		}
 		if f.Value == nil {
 			return fmt.Sprintf("process `%s` requires the fence of its current lease (fencing token %d) and none was given", f.ProcessID, *f.FencingToken)
 		}
@@ -245,7 +249,7 @@ func (s *state) textOfFinishedClaim(id string) string {
 	}
 	text += ". If it is a lock that was canceled or retired, use another name"
 	if s.live(p.lease) {
-		// A prune would delete the lease too, and give the lock a second holder.
+		// A prune either skips the process, or deletes the lease too and so admits a second holder.
 		return text + ", or stop its last holder and try again once that lease has ended"
 	}
 	prune := "holdfast process prune --older-than 0s --kind " + rules.ShellWord(p.common.Identity.Kind) + " --id-prefix " + rules.ShellWord(id)

@@ -163,7 +163,7 @@ func (c *consistency) processes() {
 func (q *queue) dump() string {
 	out := fmt.Sprintln("exhausted", q.exhausted.Keys(), "due", q.timers.Items(), q.clockTimers.Items(), "leases", q.held, q.live)
 	q.kinds.Scan(func(kind string, of *ofKind) bool {
-		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.running, of.failing, of.locks, of.heldLocks, of.failingLocks)
+		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.running, of.failing, of.locks)
 		return true
 	})
 	for _, h := range q.holders.Items() {
@@ -253,11 +253,12 @@ func (c *consistency) locks() {
 	x, again := &c.state.locks, newLockIndex()
 	c.state.processes.Scan(func(id string, p *process) bool {
 		again.move(nil, p)
-		c.want(!p.temporary() || p.mayBeLock() && len(p.events) == 0, "%q is temporary, but has events or is no lock", id)
+		c.want(!p.temporary() || p.listedAsLock() && len(p.events) == 0, "%q is temporary, but has events or is no lock", id)
 		return true
 	})
 	c.want(slices.Equal(x.ids.Keys(), again.ids.Keys()), "%d locks are indexed, of %d, or wrong ones", x.ids.Len(), again.ids.Len())
 	c.want(slices.Equal(x.deletions.Items(), again.deletions.Items()), "%d deletions of locks are indexed, of %d, or wrong ones", x.deletions.Len(), again.deletions.Len())
+	c.want(slices.Equal(x.leasedSlots.Items(), again.leasedSlots.Items()), "the leased slots are %v, want %v", x.leasedSlots.Items(), again.leasedSlots.Items())
 }
 
 // lines makes the tree anew from the rows, and compares its sums.
@@ -277,8 +278,10 @@ func (c *consistency) lines() {
 	l.windows.Scan(func(_ string, w window) bool { again.putWindow(w); return true })
 	l.prunedLeases.Scan(func(lease prunedLease) bool { rebuilt.keepLease(lease); return true })
 	c.state.processes.Reverse(func(_ string, p *process) bool {
-		again.move(nil, p, c.state.Format)
-		again.moveShares(nil, p)
+		if !p.lock || c.state.Format < LockFormat {
+			again.move(nil, p, c.state.Format)
+			again.moveShares(nil, p)
+		}
 		return true
 	})
 	l.permits.rows.Scan(func(w *permit) bool { again.putPermit(nil, w); return true })

@@ -107,7 +107,7 @@ func (v View) DueHandlers(limit, perKind int) (failed []registry.ProcessRecord) 
 	for first, more := s.handlers.due.Min(); more && len(failed) < limit; {
 		room := perKind
 		if unfinished, ok := s.queue.kinds.Get(first.kind); ok {
-			room -= unfinished.ids.Len()
+			room -= unfinished.jobs()
 		}
 		s.handlers.due.Ascend(first, func(due dueHandler) bool {
 			if due.kind != first.kind || room <= 0 {

@@ -28,6 +28,8 @@ type lease struct {
 	Isolated   bool  `codec:"10,omitempty,format=4"`
 	// SettledRun is the highest number of a step's run that this lease has settled.
 	SettledRun uint64 `codec:"11,omitempty,format=4"`
+	// Bound is how many holders its name may have, or 0 if the claim has set no bound.
+	Bound uint32 `codec:"12,omitempty,format=8"`
 }
 
 // ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is
@@ -39,6 +41,9 @@ type ClaimProcessLease struct {
 	LeaseToken string                      `codec:"4,omitempty"`
 	// LargeValues means that the claimant can read them.
 	LargeValues bool `codec:"5,omitempty,format=3"`
+	// Lock means that the claim is for a call of AcquireLock, and Slots is that call's number of slots.
+	Lock  bool   `codec:"6,omitempty,format=8"`
+	Slots uint32 `codec:"7,omitempty,format=8"`
 }
 
 // ReclaimProcessLease is the command for spec 5.27. Observed is the lease that the claimant saw,
@@ -84,16 +89,28 @@ func (c *CompleteProcessLease) processes() []string { return []string{c.ProcessI
 // own. See spec A6.
 func (c *ClaimProcessLease) apply(s *state, command Command) Result {
 	p, refusal := s.leasable(c.ProcessID, c.LargeValues)
-	switch {
-	case refusal != nil:
+	if refusal != nil {
 		return Result{Refusal: refusal}
-	case !s.live(p.lease):
-		return s.takeLease(p, command, c.Owner, c.LeaseToken, c.TTLMs)
-	case p.lease.Owner.SameIncarnation(c.Owner) && p.lease.Caller == command.Caller.name() && !s.lastLease(p):
-		return s.extendLease(p, c.TTLMs)
-	default:
+	}
+	live := s.live(p.lease)
+	if live && (!p.lease.Owner.SameIncarnation(c.Owner) || p.lease.Caller != command.Caller.name() || s.lastLease(p)) {
 		return s.busy(command, p)
 	}
+	bound := p.boundOf(c.Lock, c.Slots)
+	// The bound of an extension is checked too, because the holder may have reclaimed the lease without one.
+	return s.withinBound(p, command, bound, func() Result {
+		var next *process
+		if live {
+			next = s.extended(p, c.TTLMs)
+		} else {
+			next = s.withNewLease(p, command, c.Owner, c.LeaseToken, c.TTLMs)
+		}
+		if c.Lock {
+			next.lease.Bound = smallerBound(next.lease.Bound, bound)
+			next.convertToLock()
+		}
+		return s.putLease(p, next)
+	})
 }
 
 // apply returns Busy to a claimant that already holds the live lease. See spec A5 and A6.
@@ -104,13 +121,14 @@ func (c *ReclaimProcessLease) apply(s *state, command Command) Result {
 		return Result{Refusal: refusal}
 	case s.live(p.lease) && (!c.mayTake(p) || p.lease.Caller != command.Caller.name()):
 		return s.busy(command, p)
-	default:
-		return s.takeLease(p, command, c.Owner, c.LeaseToken, c.TTLMs)
 	}
+	return s.withinBound(p, command, p.boundOf(false, 0), func() Result {
+		return s.putLease(p, s.withNewLease(p, command, c.Owner, c.LeaseToken, c.TTLMs))
+	})
 }
 
-// takeLease grants a new lease. Any existing one has expired, or its holder has died.
-func (s *state) takeLease(old *process, c Command, owner registry.LeaseOwnerIdentity, token string, ttlMs uint64) Result {
+// withNewLease returns the next version of a process. Any existing lease has expired, or its holder has died.
+func (s *state) withNewLease(old *process, c Command, owner registry.LeaseOwnerIdentity, token string, ttlMs uint64) *process {
 	p := *old
 	switch {
 	case s.live(p.lease):
@@ -120,7 +138,7 @@ func (s *state) takeLease(old *process, c Command, owner registry.LeaseOwnerIden
 		s.runOut(&p)
 	}
 	s.grantLease(&p, c, owner, token, ttlMs)
-	return s.putLease(old, &p)
+	return &p
 }
 
 // lastLease reports whether a timeout prevents the lease from being renewed.
@@ -166,8 +184,8 @@ func (s *state) busy(c Command, p *process) Result {
 	return Result{Lease: shown, Busy: true}
 }
 
-// extendLease sets the lease to expire ttlMs from now, which may shorten it.
-func (s *state) extendLease(p *process, ttlMs uint64) Result {
+// extended returns the next version of a process, whose lease expires ttlMs from now. That may shorten it.
+func (s *state) extended(p *process, ttlMs uint64) *process {
 	next, extended := *p, *p.lease
 	extended.EndMs = addClamped(s.LeaseTimeMs, ttlMs, 0)
 	extended.Over = ttlMs == 0
@@ -175,7 +193,7 @@ func (s *state) extendLease(p *process, ttlMs uint64) Result {
 		extended.LostBefore = suspectAfter - 1 // another loss makes it a suspect again
 	}
 	next.lease = &extended
-	return s.putLease(p, &next)
+	return &next
 }
 
 // putLease stores a new version of a process whose lease changed, and returns that lease.
@@ -210,7 +228,7 @@ func (c *RenewProcessLease) apply(s *state, _ Command) Result {
 		s.clearSuspicion(p)
 		return refuse(registry.CodeLeaseExpired, registry.Fields{ProcessID: c.ProcessID, Field: "policy"})
 	}
-	return s.extendLease(p, c.TTLMs)
+	return s.putLease(p, s.extended(p, c.TTLMs))
 }
 
 // A stale token, an unknown process and a repeat change nothing and are no

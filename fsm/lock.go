@@ -5,163 +5,103 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file has the indexes and views with which the leader queues, lists and observes locks. A lock
-// is an ordinary process, so only temporary_lock.go affects what is applied. See spec 20.
+// This file decides which processes are locks, and keeps them apart from jobs. See spec 20.1.
 
-// lockIndex is derived from the processes.
-type lockIndex struct {
-	// ids has the unfinished, externally owned processes, and held counts those with a live lease.
-	ids  stringSet
-	held int
-	// deletions has the free temporary locks.
-	deletions tree[moment]
-}
+// LockFormat is the first format that stores which processes are locks, and the bounds of their leases.
+const LockFormat = 8
 
-func newLockIndex() lockIndex { return lockIndex{ids: newStringSet(), deletions: newTimeline()} }
-
-// move replaces the old version of a process with the new one. Either may be nil.
-func (x *lockIndex) move(old, p *process) {
-	was, is := old.mayBeLock(), p.mayBeLock()
-	switch {
-	case !was && !is:
-		return
-	case !was:
-		x.ids.Load(p.id)
-	case !is:
-		x.ids.Delete(old.id)
-	}
-	x.held += one(is && p.leased()) - one(was && old.leased())
-	move(x.deletions, old.deletion(), p.deletion())
-}
-
-// mayBeLock is also true for a lock that an application has registered in a way of its own. p may be nil.
-func (p *process) mayBeLock() bool {
-	return p != nil && p.common.Disposition == registry.ExternallyOwned && !p.ended()
-}
-
-// isLock reports whether an unfinished process is shown as a lock, and not as a job.
-func (p *process) isLock() bool {
-	if !p.mayBeLock() {
-		return false
-	}
-	registration := p.Registration()
-	return rules.IsLock(&registration)
-}
-
-// HolderChange says that a lock has gained, lost or changed its holder, or that the lease of any
-// process has expired, which [EntryResult.Changes] omits. A batch that was rolled back may cause one too.
-type HolderChange struct {
-	ProcessID, Kind string
-	// Lock is set if [View.ListLocks] covers the process.
-	Lock bool
-}
-
-func (s *state) noteHolderChange(old, p *process) {
-	if old.liveToken() == p.liveToken() {
-		return
-	}
-	if lock, expired := old.mayBeLock(), p.lease != nil && p.lease.Over; lock || expired {
-		s.holderChanges = append(s.holderChanges, HolderChange{p.id, p.common.Identity.Kind, lock})
+func (p *process) setLock(lock bool) {
+	if lock != p.lock {
+		p.details = new(*p.details)
+		p.lock = lock
 	}
 }
 
-// liveToken returns the fencing token of an unfinished process's live lease, or 0.
-func (p *process) liveToken() uint64 {
-	if !p.leased() || p.ended() {
-		return 0
+// markLock must follow each change of a registration. An older format stores no mark, so there the
+// registration decides in place of the argument.
+func (s *state) markLock(p *process, lock bool) {
+	if s.Format < LockFormat && p.common.Disposition == registry.ExternallyOwned {
+		r := p.Registration()
+		lock = rules.MayBeLock(&r) && (rules.HasLockMark(&r) || rules.IsPlainLock(&r))
 	}
-	return p.fencing
+	p.setLock(lock)
 }
 
-// LeaseState is what a claim of a process would find.
-type LeaseState struct {
-	// State is 0 if the process is missing.
-	State     registry.ProcessState
-	Job, Slot bool
-	// Live is nil if the process is free. Otherwise it has the lease token, and Caller has claimed it.
-	Live   *registry.ProcessLease
-	Caller string
+// convertToLock marks a process that AcquireLock takes, unless that process cannot be a lock.
+func (p *process) convertToLock() {
+	if !p.lock {
+		p.setLock(rules.MayBeLock(new(p.Registration())))
+	}
 }
 
-// LeaseAt returns what the first command of the next entry would find, if that entry has this timestamp.
-func (v View) LeaseAt(id string, stampMs uint64) LeaseState {
-	s := v.state
-	p, ok := s.processes.Get(id)
-	if !ok {
-		return LeaseState{}
-	}
-	found := LeaseState{State: p.status().State, Job: rules.IsJob(p.common), Slot: rules.IsSlot(p.common)}
-	if p.lease != nil && p.lease.EndMs > s.leaseTimeAt(stampMs) {
-		found.Live, found.Caller = s.show(p), p.lease.Caller
-	}
-	return found
+// isLock reports whether apply follows the rules for locks. Reads use the mark in any format. p may be nil.
+func (s *state) isLock(p *process) bool { return p != nil && p.lock && s.Format >= LockFormat }
+
+// createsLock is like isLock for a process that is about to be registered.
+func (s *state) createsLock(c *RegisterProcess) bool {
+	r := &c.Registration
+	return s.Format >= LockFormat && rules.MayBeLock(r) && (c.Lock || c.Temporary || rules.HasLockMark(r))
 }
 
-// DueAt returns the processes whose leases or other timers that entry would let expire.
-func (v View) DueAt(stampMs uint64) (ids []string) {
-	leaseTimeMs := v.state.leaseTimeAt(stampMs)
-	v.state.queue.timers.Scan(func(timer moment) bool {
-		if timer.ms > leaseTimeMs || len(ids) == maxDueSteps {
-			return false
+// moveInLimits counts a process against limits and shares, unless it is a lock. Either version may be nil.
+func (s *state) moveInLimits(old, p *process) {
+	if s.isLock(old) {
+		old = nil
+	}
+	if s.isLock(p) {
+		p = nil
+	}
+	s.lines.move(old, p, s.Format)
+	s.lines.moveShares(old, p)
+}
+
+// exemptLocksFromLimits must run just before the format is raised to [LockFormat].
+func (s *state) exemptLocksFromLimits() {
+	s.processes.Scan(func(_ string, p *process) bool {
+		if p.lock {
+			s.moveInLimits(p, nil)
 		}
-		ids = append(ids, timer.id)
 		return true
 	})
+}
+
+// isHeldLock reports whether only the holder may finish a process, and no prune may delete it.
+func (s *state) isHeldLock(p *process) bool { return s.isLock(p) && s.live(p.lease) }
+
+// checkHolder rejects a command that would finish a held lock, unless the command has passed checkFence
+// with a fence.
+func (s *state) checkHolder(c Command, p *process) *registry.Error {
+	if c.Fence != nil || !s.isHeldLock(p) {
+		return nil
+	}
+	return refuse(registry.CodeFenced, registry.Fields{ProcessID: p.id, Field: rules.FieldLock, FencingToken: new(p.fencing)}).Refusal
+}
+
+// WithoutLocks returns a view whose process listings and searches omit locks.
+func (v View) WithoutLocks() View {
+	v.withoutLocks = true
+	return v
+}
+
+// IsLock reports whether a process exists and is a lock.
+func (v View) IsLock(id string) bool {
+	p, ok := v.state.processes.Get(id)
+	return ok && p.lock
+}
+
+// ProcessesOf returns the IDs of the existing processes that a command is meant for.
+func ProcessesOf(c Command) (ids []string) {
+	switch body := c.Body.(type) {
+	case *Batch:
+		for _, operation := range body.commands {
+			ids = append(ids, ProcessesOf(operation)...)
+		}
+	case *AppendEvent:
+		ids = []string{body.ProcessID}
+	case *RaiseBudget:
+		ids = []string{body.ProcessID}
+	case interface{ processes() []string }:
+		ids = body.processes()
+	}
 	return ids
-}
-
-// lockStatusBytes is what a lock counts toward the size of a page, without its strings.
-const lockStatusBytes = 128
-
-// ListLocks reads one page of the locks that match and that the caller may see. addWaiters completes
-// the status of each.
-func (v View) ListLocks(filter registry.LockFilter, request registry.PageRequest, caller *registry.Caller, addWaiters func(*registry.LockStatus)) (registry.Page[registry.LockStatus], error) {
-	s := v.state
-	pager, err := newPager[registry.LockStatus](request, listLocks)
-	if err != nil {
-		return pager.page, err
-	}
-	if p, ok := s.processes.Get(filter.Name); ok && p.common.Disposition != registry.ExternallyOwned && s.mayUse(caller, p.id) {
-		return pager.page, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: p.id, Field: "filter.name"},
-			"`%s` is the ID of a process that workers run, and not the name of a lock", p.id)
-	}
-	s.locks.ids.Ascend(max(pager.after, filter.Prefix, filter.Name), func(id string) bool {
-		if id == pager.after {
-			return true
-		}
-		if !rules.MatchesLock(filter, id) || !pager.more(id) {
-			return false
-		}
-		p, _ := s.processes.Get(id)
-		if filter.Held && !p.leased() || p.fencing == 0 && !p.isLock() || !s.mayUse(caller, id) {
-			return true
-		}
-		lock := s.lockStatus(p)
-		addWaiters(&lock)
-		bytes := lockStatusBytes + len(lock.Name) + len(lock.Kind) + len(lock.Holder)
-		for _, waiter := range lock.Waiters {
-			bytes += len(waiter.OwnerID)
-		}
-		return pager.add(lock, bytes)
-	})
-	return pager.page, nil
-}
-
-// LockAfter returns the present status of a lock that has changed. The lock is free if it has since
-// finished, been deleted, or been replaced by a process that the caller may not see.
-func (v View) LockAfter(change HolderChange, caller *registry.Caller) registry.LockStatus {
-	if p, _ := v.state.processes.Get(change.ProcessID); p.mayBeLock() && v.state.mayUse(caller, p.id) {
-		return v.state.lockStatus(p)
-	}
-	return registry.LockStatus{Name: change.ProcessID, Kind: change.Kind}
-}
-
-func (s *state) lockStatus(p *process) registry.LockStatus {
-	lock := registry.LockStatus{Name: p.id, Kind: p.common.Identity.Kind, Temporary: p.temporary()}
-	if p.leased() {
-		lease := s.show(p)
-		lock.Holder, lock.FencingToken = lease.Owner.OwnerID, lease.FencingToken
-		lock.ClaimedAtMs, lock.ExpiresAtMs = lease.ClaimedAtMs, lease.ExpiresAtMs
-	}
-	return lock
 }

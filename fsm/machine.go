@@ -87,6 +87,8 @@ type View struct {
 	state *state
 	// nowMs is the time by which questions have expired. See [View.At].
 	nowMs uint64
+	// withoutLocks is set by [View.WithoutLocks].
+	withoutLocks bool
 	// The other fields describe a claim. The lists are pointers, so that views stay comparable.
 	startedFirst, largeValues, withoutStore, derivesKeys, noSuspects bool
 	versions                                                         *[]registry.HandlerVersion

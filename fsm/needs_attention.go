@@ -18,7 +18,7 @@ const (
 // a copy. See spec 5.49.
 func (s *state) needsLook(p *process, nowMs uint64) bool {
 	if p.ended() {
-		return addClamped(p.terminal.OccurredAtMs, lookBackMs, 0) > nowMs && p.failedUnforeseen() && !s.parentCompleted(p)
+		return !p.lock && addClamped(p.terminal.OccurredAtMs, lookBackMs, 0) > nowMs && p.failedUnforeseen() && !s.parentCompleted(p)
 	}
 	return s.stuck(p, repeatedFailures, nowMs) && (p.common.Disposition != registry.ExternallyOwned || p.exhausted())
 }

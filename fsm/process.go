@@ -18,6 +18,8 @@ type RegisterProcess struct {
 	IfDeadlock *Ending `codec:"3,omitempty,format=4"`
 	// Temporary creates a lock that is deleted when it is free. See temporary_lock.go.
 	Temporary bool `codec:"4,omitempty,format=7"`
+	// Lock means that AcquireLock creates the process.
+	Lock bool `codec:"5,omitempty,format=8"`
 }
 
 func (*RegisterProcess) Kind() Kind { return KindRegisterProcess }
@@ -47,7 +49,7 @@ func (c *RegisterProcess) apply(s *state, command Command) Result {
 	if refusal := s.checkCopy(&c.Registration); refusal != nil {
 		return Result{Refusal: refusal}
 	}
-	if refusal := s.checkShares(&c.Registration, command); refusal != nil {
+	if refusal := s.checkShares(&c.Registration, command); refusal != nil && !s.createsLock(c) {
 		return Result{Refusal: refusal}
 	}
 	result := c.create(s)
@@ -112,6 +114,7 @@ func (c *RegisterProcess) create(s *state) Result {
 	s.waitFor(p, r.NotBefore)
 	r.NotBefore = registry.Moment{}
 	s.register(p, r, ancestorKey)
+	s.markLock(p, s.createsLock(c))
 	if c.Temporary {
 		p.keepFrom(s.LeaseTimeMs)
 	}
@@ -223,6 +226,7 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 // stuck. The state's own clock does not advance without writes.
 func (v View) ListProcessesAt(filter registry.ProcessListFilter, request registry.PageRequest, nowMs uint64) (registry.Page[registry.ProcessRecord], error) {
 	m := newMatcher(filter, nowMs)
+	m.withoutLocks = v.withoutLocks
 	pager, err := newPager[registry.ProcessRecord](request, listProcesses)
 	if err != nil {
 		return pager.page, err

@@ -154,6 +154,11 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if (c.Terminal != nil || c.End != nil || needsReader) && p.ended() {
 		return Result{Refusal: alreadyTerminal(p)}
 	}
+	if c.Terminal != nil || c.Force {
+		if refusal := s.checkHolder(command, p); refusal != nil {
+			return Result{Refusal: refusal}
+		}
+	}
 	if len(p.events) >= registry.MaxEventsPerProcess && !endsProcess(c.EventType) {
 		return Result{Refusal: tooManyEvents(p)}
 	}
@@ -213,6 +218,9 @@ func (c *CompleteProcess) apply(s *state, command Command) Result {
 	}
 	if p.ended() {
 		return Result{Refusal: alreadyTerminal(p)}
+	}
+	if refusal := s.checkHolder(command, p); refusal != nil {
+		return Result{Refusal: refusal}
 	}
 	large, refusal := s.values.adopt(p.id, c.Large)
 	if refusal != nil {

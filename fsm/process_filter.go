@@ -17,6 +17,7 @@ type matcher struct {
 	nowMs uint64
 	// hasDefinition is nil unless the filter has a definition.
 	hasDefinition func(*registry.ProcessIdentity) bool
+	withoutLocks  bool
 }
 
 func newMatcher(filter registry.ProcessListFilter, nowMs uint64) *matcher {
@@ -37,6 +38,7 @@ func (m *matcher) byEndTime() bool { return m.EndedSinceMs > 0 || m.EndedUntilMs
 func (m *matcher) matches(s *state, p *process) bool {
 	switch {
 	case m.Kind != "" && m.Kind != p.common.Identity.Kind,
+		m.withoutLocks && p.lock,
 		!within(p.createdAtMs, m.RegisteredSinceMs, m.RegisteredUntilMs),
 		m.Status == registry.StatusRunning && p.ended(),
 		m.Status != registry.StatusAny && registry.ProcessState(m.Status) != p.status().State,
@@ -102,7 +104,7 @@ func (p *process) failing() bool {
 // stuck reports whether a process is running and makes no progress: it is failing and has failed at
 // least the given number of times, it may not be retried, or it is neglected.
 func (s *state) stuck(p *process, failures, nowMs uint64) bool {
-	if p.ended() {
+	if p.ended() || p.lock {
 		return false
 	}
 	_, count := p.currentFailure()
@@ -110,7 +112,7 @@ func (s *state) stuck(p *process, failures, nowMs uint64) bool {
 }
 
 // onlyLostHolder reports whether a process is externally owned, and is failing only because a holder of its
-// lease went away. That is routine for a lock.
+// lease went away. That is routine for a process that serves as a lock.
 func (p *process) onlyLostHolder() bool {
 	code := p.failureCode()
 	return p.common.Disposition == registry.ExternallyOwned && (code == registry.FailureLeaseExpired || code == registry.FailureHolderDied) && len(p.ran.FailingSteps) == 0

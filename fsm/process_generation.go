@@ -255,6 +255,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 		registration.Parent.KeyEpoch = p.life
 	}
 	s.register(p, registration, old.ancestorKey())
+	s.markLock(p, old.lock)
 	p.setRootLife(old.rootLife)
 	p.setBudgets(old.budgets)
 	p.setInbox(old.inbox.afterProgress())

@@ -140,6 +140,7 @@ type details struct {
 
 	keptUntilMs      uint64
 	awaitsFailureJob bool
+	lock             bool
 }
 
 var noDetails details
@@ -187,6 +188,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	p.setInbox(r.Inbox)
 	p.setAwaitsFailureJob(r.AwaitsFailureJob)
 	p.setKeptUntil(r.KeptUntilMs)
+	s.markLock(p, record.Lock)
 	p.setLineage(r.Lineage.value())
 	if p.serialKey() == "" && (r.QueuedBehind || r.AncestorKey != "") {
 		return nil, errors.New("a process without a serial key is in a serial queue")
@@ -206,7 +208,7 @@ func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
 	change(&r)
 	p.bytes -= p.memory()
 	rootLife, budgets, inbox, lineage := p.rootLife, p.budgets, p.inbox, p.lineage.value()
-	awaits, keptUntilMs := p.awaitsFailureJob, p.keptUntilMs
+	awaits, keptUntilMs, lock := p.awaitsFailureJob, p.keptUntilMs, p.lock
 	s.register(p, r, p.ancestorKey())
 	p.setRootLife(rootLife)
 	p.setBudgets(budgets)
@@ -214,6 +216,7 @@ func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
 	p.setLineage(lineage)
 	p.setAwaitsFailureJob(awaits)
 	p.setKeptUntil(keptUntilMs)
+	s.markLock(p, lock)
 	p.bytes += p.memory()
 }
 
@@ -297,7 +300,7 @@ func (p *process) read(r *registry.ProcessRecord) {
 	p.readRegistration(&r.ProcessRegistration)
 	r.CreatedAtMs, r.UpdatedAtMs, r.Life, r.Revision = p.createdAtMs, p.updatedAtMs, p.life, p.revision
 	r.FirstStarted, r.AbandonRequest, r.Wait, r.Runs, r.Status = p.firstStarted, p.abandonRequest, p.wait, p.runs(), p.status()
-	r.ExternalRef = nil
+	r.Lock, r.ExternalRef = p.lock, nil
 	if p.externalRef != nil {
 		r.ExternalRef = &p.externalRef.ProcessExternalRef
 	}

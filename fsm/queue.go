@@ -39,11 +39,13 @@ type queue struct {
 
 // ofKind are the processes of a kind that have not ended.
 type ofKind struct {
-	ids              stringSet
-	running, failing int
-	// These count the locks among them.
-	locks, heldLocks, failingLocks int
+	ids stringSet
+	// A lock counts as neither running nor failing.
+	running, failing, locks int
 }
+
+// jobs counts the processes that are not locks.
+func (of *ofKind) jobs() int { return of.ids.Len() - of.locks }
 
 func newQueue() queue {
 	return queue{
@@ -57,7 +59,7 @@ func newQueue() queue {
 type queuePlace struct {
 	id, kind                              string
 	running, failing, exhausted, stranded bool
-	lock, heldLock                        bool
+	lock                                  bool
 	// awaits is set while it is parked until another process ends: the id of that process.
 	// wokenBy is the id of the process whose end has made it ready.
 	awaits, wokenBy string
@@ -68,10 +70,9 @@ func (p *process) placeInQueue() (x queuePlace) {
 		return x
 	}
 	runs := p.runs()
-	x = queuePlace{id: p.id, kind: p.common.Identity.Kind, running: !p.idle(), failing: p.failing(), exhausted: !p.leased() && p.exhausted()}
+	x = queuePlace{id: p.id, kind: p.common.Identity.Kind, lock: p.lock, exhausted: !p.leased() && p.exhausted()}
+	x.running, x.failing = !p.lock && !p.idle(), !p.lock && p.failing()
 	x.stranded = p.common.Disposition == registry.OwnerBound && p.firstStarted != nil && !p.leased() && !p.waits() && !x.exhausted
-	x.lock = p.isLock()
-	x.heldLock = x.lock && p.leased()
 	if runs.Parked != nil {
 		x.awaits = runs.Parked.ProcessID
 	}
@@ -161,8 +162,6 @@ func (q *queue) move(old, p *process) {
 	of.running += one(after.running) - one(before.running)
 	of.failing += one(after.failing) - one(before.failing)
 	of.locks += one(after.lock) - one(before.lock)
-	of.heldLocks += one(after.heldLock) - one(before.heldLock)
-	of.failingLocks += one(after.lock && after.failing) - one(before.lock && before.failing)
 	if of.ids.Len() == 0 {
 		q.kinds.Delete(kind)
 	}
@@ -320,19 +319,18 @@ func (v View) WithLargeValues() View {
 	return v
 }
 
-// WorkCounts counts the unfinished processes of up to most of the wanted kinds.
+// WorkCounts counts the unfinished processes, except locks, of up to most of the wanted kinds.
 func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.WorkCount {
 	s := v.state
 	counts := make([]registry.WorkCount, 0, min(s.queue.kinds.Len(), most))
 	s.queue.kinds.Scan(func(kind string, of *ofKind) bool {
-		if !wanted(kind) {
+		if of.jobs() == 0 || !wanted(kind) {
 			return true
 		}
 		sum := s.lines.ofKinds(kind)
 		counts = append(counts, registry.WorkCount{
-			Kind: kind, Ready: uint64(sum.ready), Running: uint64(of.running), Waiting: uint64(of.ids.Len() - of.running - sum.ready), Failing: uint64(of.failing),
+			Kind: kind, Ready: uint64(sum.ready), Running: uint64(of.running), Waiting: uint64(of.jobs() - of.running - sum.ready), Failing: uint64(of.failing),
 			OldestReadyMs: sum.oldestReadyMs, HeldBack: uint64(sum.due - sum.ready), Questions: s.questions.ofKind[kind],
-			Locks: uint64(of.locks), HeldLocks: uint64(of.heldLocks), FailingLocks: uint64(of.failingLocks),
 		})
 		return len(counts) < most
 	})

@@ -83,6 +83,7 @@ func (q *Search) cursor(r rank) string {
 // Next scans the next chunk of processes.
 func (q *Search) Next(v View) {
 	s := v.state
+	q.filter.withoutLocks = v.withoutLocks
 	q.nowMs, q.part = cmp.Or(q.nowMs, s.ClockMs), q.part[:0]
 	s.processes.Descend(q.below, func(id string, p *process) bool {
 		if q.query.Filter.IDPrefix != "" && !strings.HasPrefix(id, q.query.Filter.IDPrefix) {

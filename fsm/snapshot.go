@@ -102,8 +102,9 @@ type processFrame struct {
 	Acks []uint32 `codec:"8,omitempty"`
 }
 
-func (p *process) frame() processFrame {
+func (p *process) frame(format uint32) processFrame {
 	frame := processFrame{row: p.row(), EventCount: uint64(len(p.events))}
+	frame.Record.Lock = p.lock && format >= LockFormat
 	if p.terminal != nil {
 		frame.Terminal = p.terminal.Sequence
 	}
@@ -238,7 +239,7 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	s.members.Scan(func(_ string, m member) bool { return f.write(frameMember, &m) })
 	var frame processFrame
 	writeLife := func(p *process, frameType byte) {
-		frame = p.frame()
+		frame = p.frame(s.Format)
 		f.write(frameType, &frame)
 		for _, e := range p.events {
 			f.write(frameEvent, e)
@@ -294,7 +295,7 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 		if row.removed == nil {
 			return f.write(frameFinish, &finishFrame{finish: *row})
 		}
-		f.write(frameFinish, &finishFrame{*row, new(row.removed.frame())})
+		f.write(frameFinish, &finishFrame{*row, new(row.removed.frame(s.Format))})
 		for _, e := range row.removed.events {
 			f.write(frameFinishEvent, e)
 		}

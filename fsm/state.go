@@ -309,8 +309,7 @@ func (s *state) reindex(old, p *process) {
 		moveInSets(s.wakeTargets, before.target, after.target, either(old, p).id)
 	}
 	s.queue.move(old, p)
-	s.lines.move(old, p, s.Format)
-	s.lines.moveShares(old, p)
+	s.moveInLimits(old, p)
 	s.moveInTrees(old, p)
 	s.keyed.move(old, p)
 	s.streams.move(old, p)
@@ -375,7 +374,7 @@ func (s *state) noteChange(p *process, kind registry.ChangeKind, sequence uint64
 	s.changes = append(s.changes, registry.ProcessChange{
 		Revision: s.Revision, ProcessID: p.id, Life: p.life, Kind: kind, Sequence: sequence,
 	})
-	if kind == registry.ChangeRegistered && !p.temporary() || kind == registry.ChangeEnded {
+	if !p.lock && (kind == registry.ChangeRegistered || kind == registry.ChangeEnded) {
 		s.milestones = append(s.milestones, p)
 	}
 }

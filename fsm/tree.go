@@ -269,7 +269,9 @@ func (t *trees) countPins(ancestor *process, change int) {
 }
 
 // pinned reports whether not even an operator's prune may delete a finished process.
-func (s *state) pinned(p *process) bool { return p.hasOpenHandler() || s.trees.pins[p.firstLife()] > 0 }
+func (s *state) pinned(p *process) bool {
+	return p.hasOpenHandler() || s.trees.pins[p.firstLife()] > 0 || s.isHeldLock(p)
+}
 
 func countOf(counts *registry.TreeCounts, state registry.ProcessState) *uint64 {
 	switch state {

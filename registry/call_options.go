@@ -86,6 +86,8 @@ type CallOptions struct {
 	LargeValues bool
 	// View is set by [WithView].
 	View bool
+	// WithoutLocks is set by [WithoutLocks].
+	WithoutLocks bool
 	// Answer, if not nil, receives the response header before the call returns, even on error.
 	Answer *AnswerInfo
 }

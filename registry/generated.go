@@ -1228,6 +1228,7 @@ func (x *ProcessRecord) members(e *encoder) {
 	if len(x.PastLives) > 0 {
 		encodeList(e, "past_lives", x.PastLives)
 	}
+	e.optBool("lock", x.Lock)
 	encodeOptional(e, "large_result", x.LargeResult)
 	encodeOptional(e, "view", x.View)
 	if len(x.Budgets) > 0 {
@@ -1257,6 +1258,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		Merged:         o.optU64("merged"),
 		Suspect:        o.optBool("suspect"),
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
+		Lock:           o.optBool("lock"),
 		LargeResult:    optional(o, "large_result", readLargeValue),
 		View:           optional(o, "view", readProcessView),
 		Budgets:        orDefault(o, "budgets", nil, listOf(readBudgetStatus)),

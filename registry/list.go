@@ -113,7 +113,7 @@ type ProcessListFilter struct {
 	// process is failing while a step is being retried, and from a failed attempt until a later one
 	// ends without a failure. It is neglected if its record has not changed for [StuckAfterMs],
 	// although it is not leased, waiting, throttled, or queued behind others of its kind. An
-	// [ExternallyOwned] process, such as a lock, is not stuck because a holder of its lease went away.
+	// [ExternallyOwned] process is not stuck because a holder of its lease went away, and a lock never is.
 	Stuck bool `codec:"13,omitempty"`
 	// Code matches the failure code with which the process finished. A running process matches only
 	// while it is failing, by the code of its newest failed attempt or failing step.

@@ -27,6 +27,14 @@ type Locks interface {
 	AwaitLockChanges(ctx context.Context, filter LockFilter, cursor string, waitMs uint64) (LockChanges, error)
 }
 
+// WithoutLocks returns a context for calls that are about jobs. The process listings and
+// SearchProcesses then omit locks, and a call that names a lock fails with InvalidArgument.
+func WithoutLocks(ctx context.Context) context.Context {
+	options := OptionsFrom(ctx)
+	options.WithoutLocks = true
+	return WithOptions(ctx, options)
+}
+
 // Limits of locks. See spec 20.
 const (
 	// MaxLockWaitMs is the longest that one call of AcquireLock waits.
@@ -55,6 +63,7 @@ type LockRequest struct {
 	// Temporary lets the cluster delete the lock once it has been free for 10 s.
 	Temporary bool
 	// Slots, unless it is 0, asks for any one of so many locks, which are named NAME/slot-0 and so on.
+	// While the caller holds one, the name has at most that many holders, whatever others ask for.
 	Slots uint32
 	// AllowJob accepts the ID of a job, as ClaimProcessLease does.
 	AllowJob bool
@@ -64,8 +73,8 @@ type LockRequest struct {
 type LockOutcome struct {
 	// Acquired is the caller's lease, or nil. The other fields are set only if it is nil.
 	Acquired *ProcessLease `form:"acquired,omitempty"`
-	// Holder is nil if the lock is free, but it is not the caller's turn. Of a semaphore's holders, it is
-	// the one whose lease expires first, preferably on the caller's host.
+	// Holder is nil if the lock is free, but it is not the caller's turn. Of several holders, it is the
+	// one whose lease expires first, preferably on the caller's host.
 	Holder *ProcessLease `form:"holder,omitempty"`
 	// Place is for the next call.
 	Place uint64 `form:"place,omitempty"`
@@ -91,8 +100,8 @@ type LockStatus struct {
 	FencingToken uint64 `form:"fencing_token,omitempty"`
 	ClaimedAtMs  uint64 `form:"claimed_at_ms,omitempty"`
 	ExpiresAtMs  uint64 `form:"expires_at_ms,omitempty"`
-	// WaiterCount counts the waiters in the queue, and Waiters has the first ten. A slot has those of its
-	// semaphore. Only a list sets them.
+	// WaiterCount counts the waiters in the queue, and Waiters has the first ten. A lock and the slots of
+	// its name have one queue. Only a list sets them.
 	WaiterCount uint64       `form:"waiter_count,omitempty"`
 	Waiters     []LockWaiter `form:"waiters,omitempty"`
 }

@@ -174,6 +174,8 @@ type ProcessRecord struct {
 	Suspect bool `codec:"-" form:"suspect,omitempty"`
 	// PastLives lists the most recent earlier generations, newest last.
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
+	// Lock means that the process is a lock or a slot of a semaphore, and not a job. See spec 20.1.
+	Lock bool `codec:"13,omitempty,format=8" form:"lock,omitempty"`
 	// LargeResult is the value of the output, if Status has only its placeholder.
 	LargeResult *LargeValue `codec:"-" form:"large_result"`
 	// View says what the process is doing. It is nil unless the record was read with [WithView].

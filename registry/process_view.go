@@ -23,8 +23,7 @@ type ProcessView struct {
 	Blocked bool `form:"blocked,omitempty"`
 	// Blocking means that the process is such a holder.
 	Blocking bool `form:"blocking,omitempty"`
-	// Lock means that the process is a lock or a slot, and not a job. Until it has finished, Holder
-	// alone tells its state.
+	// Lock is [ProcessRecord.Lock]. Until a lock has finished, Holder alone tells its state.
 	Lock bool `form:"lock,omitempty"`
 }
 

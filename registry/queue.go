@@ -364,9 +364,4 @@ type WorkCount struct {
 	HeldBack uint64 `json:"held_back,omitempty"`
 	// Questions counts their open questions.
 	Questions uint64 `json:"questions,omitempty"`
-	// Locks counts the locks, which Running includes whether or not they are held. HeldLocks counts
-	// those with a live lease, and FailingLocks those that Failing includes, as after an expiry.
-	Locks        uint64 `json:"locks,omitempty"`
-	HeldLocks    uint64 `json:"held_locks,omitempty"`
-	FailingLocks uint64 `json:"failing_locks,omitempty"`
 }

@@ -331,7 +331,7 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 	defer func() { c.setTrailer(ctx, answered) }()
 	options := registry.CallOptions{
 		Answer: &answered, Caller: callerOf(ctx), Author: wire.AuthorFrom(ctx),
-		LargeValues: wire.Accepts(ctx, wire.LargeValues), View: wire.Accepts(ctx, wire.View),
+		LargeValues: wire.Accepts(ctx, wire.LargeValues), View: wire.Accepts(ctx, wire.View), WithoutLocks: wire.Accepts(ctx, wire.WithoutLocks),
 	}
 	switch m := request.(type) {
 	case interface{ GetSession() *pb.SessionStamp }:

@@ -60,10 +60,8 @@ type Queues struct {
 	changes changeLog
 
 	// mu may be locked within [fsm.Machine.Read], and so never around it.
-	mu sync.Mutex
-	// byName has a queue for each number of slots that waiters have asked for, smallest first. That
-	// number has the fewest slots to choose from, so it is served first.
-	byName map[string][]*queue
+	mu     sync.Mutex
+	byName map[string]*queue
 	// pending has the queues in which a turn may have come.
 	pending []*queue
 	// claimed has the processes that the entry in flight is about to lease.
@@ -77,16 +75,17 @@ type Queues struct {
 func New(config Config) *Queues {
 	return &Queues{
 		config: config, changes: newChangeLog(),
-		byName: make(map[string][]*queue), claimed: make(map[string]bool), placesOf: make(map[string]int),
+		byName: make(map[string]*queue), claimed: make(map[string]bool), placesOf: make(map[string]int),
 	}
 }
 
-// queue has the waiters of one lock or semaphore.
+// queue has the waiters of one name, whether they ask for the lock or for any number of slots.
 type queue struct {
-	name  string
-	slots uint32
-	// ids has the lock's ID, or those of the slots.
-	ids []string
+	name string
+	// slotIDs covers the largest number of slots that a waiter has asked for.
+	slotIDs []string
+	// granting has the bounds of the leases that the entry in flight is about to grant to these waiters.
+	granting map[string]uint32
 	// waiters is ordered by place.
 	waiters []*waiter
 	byID    map[waiterID]*waiter
@@ -98,7 +97,21 @@ type queue struct {
 	timer *time.Timer
 }
 
-type waiterID struct{ caller, ownerID, incarnationID string }
+// idsFor returns the processes of which a waiter that asks for so many slots would claim one.
+func (q *queue) idsFor(slots uint32) []string {
+	if slots == 0 {
+		return []string{q.name}
+	}
+	if len(q.slotIDs) < int(slots) {
+		q.slotIDs = rules.LockIDs(q.name, slots)
+	}
+	return q.slotIDs[:slots]
+}
+
+type waiterID struct {
+	caller, ownerID, incarnationID string
+	slots                          uint32
+}
 
 type waiter struct {
 	id    waiterID
@@ -178,8 +191,8 @@ func (l *Queues) unlock() {
 func (l *Queues) join(call *Call) {
 	l.mu.Lock()
 	defer l.unlock()
-	q := l.queueFor(call.Name, call.Slots)
-	id := waiterID{ownerID: call.Owner.OwnerID, incarnationID: call.Owner.IncarnationID}
+	q := l.queueFor(call.Name)
+	id := waiterID{ownerID: call.Owner.OwnerID, incarnationID: call.Owner.IncarnationID, slots: call.Slots}
 	if call.Caller != nil {
 		id.caller = call.Caller.Name
 	}
@@ -199,27 +212,20 @@ func (l *Queues) join(call *Call) {
 	l.touch(q)
 }
 
-func (l *Queues) queueFor(name string, slots uint32) *queue {
-	queues := l.byName[name]
-	i, found := slices.BinarySearchFunc(queues, slots, func(q *queue, slots uint32) int { return cmp.Compare(q.slots, slots) })
-	if !found {
-		q := &queue{name: name, slots: slots, ids: rules.LockIDs(name, slots), byID: make(map[waiterID]*waiter), gap: gap{end: time.Now()}}
-		l.byName[name] = slices.Insert(queues, i, q)
+func (l *Queues) queueFor(name string) *queue {
+	if l.byName[name] == nil {
+		l.byName[name] = &queue{name: name, granting: make(map[string]uint32), byID: make(map[waiterID]*waiter), gap: gap{end: time.Now()}}
 	}
-	return l.byName[name][i]
+	return l.byName[name]
 }
 
-// queuesOf returns the queues whose waiters would claim a process.
+// queuesOf returns the queues whose waiters depend on the lease of a process.
 func (l *Queues) queuesOf(id string) (queues []*queue) {
-	if named := l.byName[id]; len(named) > 0 && named[0].slots == 0 {
-		queues = append(queues, named[0])
+	if q := l.byName[id]; q != nil {
+		queues = append(queues, q)
 	}
-	if name, slot, ok := rules.ParseSlotID(id); ok {
-		for _, q := range l.byName[name] {
-			if slot < int(q.slots) {
-				queues = append(queues, q)
-			}
-		}
+	if name, _, ok := rules.ParseSlotID(id); ok && l.byName[name] != nil {
+		queues = append(queues, l.byName[name])
 	}
 	return queues
 }
@@ -282,11 +288,8 @@ func (l *Queues) review(q *queue) {
 		l.touch(q)
 	case q.gap.remembersPoller(): // two callers that take turns empty the queue every time
 		l.reviewAfter(q, maxPollInterval)
-	default:
-		l.byName[q.name] = slices.DeleteFunc(l.byName[q.name], func(other *queue) bool { return other == q })
-		if len(l.byName[q.name]) == 0 {
-			delete(l.byName, q.name)
-		}
+	case l.byName[q.name] == q: // the timer of a deleted queue may fire after its successor has begun
+		delete(l.byName, q.name)
 	}
 }
 

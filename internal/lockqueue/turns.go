@@ -24,6 +24,8 @@ type Turn struct {
 	id     string
 	// takes is set if the claim is for a free lock, and creates if that lock is missing.
 	takes, creates bool
+	// marks is set if the storage format can record that the claim is for a lock.
+	marks bool
 	// err rejects the call without a write.
 	err error
 }
@@ -34,6 +36,9 @@ func (t *Turn) Commands() ([]fsm.Command, error) {
 	claim := t.call.Claim
 	body := *claim.Body.(*fsm.ClaimProcessLease)
 	body.ProcessID = t.id
+	if t.marks {
+		body.Lock, body.Slots = true, t.call.Slots
+	}
 	claim.Body = &body
 	if t.err != nil || !t.creates {
 		return []fsm.Command{claim}, t.err
@@ -45,7 +50,7 @@ func (t *Turn) Commands() ([]fsm.Command, error) {
 	complete := lock
 	rules.CompleteRegistration(&complete)
 	hash, err := complete.Hash()
-	register := &fsm.RegisterProcess{Registration: lock, Hash: hash, Temporary: t.call.Temporary}
+	register := &fsm.RegisterProcess{Registration: lock, Hash: hash, Temporary: t.call.Temporary, Lock: t.marks}
 	return []fsm.Command{{Body: register, Caller: claim.Caller}, claim}, err
 }
 
@@ -68,6 +73,7 @@ func (t *Turn) finish(outcome Outcome) {
 	w.turn = nil
 	if t.takes {
 		delete(l.claimed, t.id)
+		delete(w.queue.granting, t.id)
 	}
 	granted := outcome.Err == nil && !outcome.Result.Busy
 	if granted || outcome.Err != nil && !retry.Transient(outcome.Err) {
@@ -158,29 +164,17 @@ func (l *Queues) plan(room int, fill func(*plan)) []*Turn {
 
 // serve gives the turns that have come in one queue. released is the ID of a lock that counts as free.
 func (p *plan) serve(q *queue, released string) {
-	locks := make([]fsm.LeaseState, len(q.ids))
-	var free []int
-	finished := false
-	for i, id := range q.ids {
-		locks[i] = p.view.LeaseAt(id, p.stampMs)
-		if id == released {
-			locks[i].Live = nil
-		}
-		if locks[i].Live == nil && !p.claimed[id] {
-			free = append(free, i)
-		}
-		finished = finished || locks[i].State.Terminal()
-	}
-	if len(free) == 0 {
+	locks := p.locksOf(q, released)
+	if len(q.waiters) > 0 && locks.freeFor(q.waiters[0].id.slots) == "" {
 		q.gap.close(true)
 	}
 	arrivals := q.arrivals
 	q.arrivals = nil
-	if finished {
+	if locks.anyFinished() {
 		arrivals = q.calls()
 	}
 	arrivals = p.examine(q, arrivals, locks)
-	free = p.grantInOrder(q, locks, free)
+	p.grantInOrder(q, locks)
 	for _, call := range arrivals {
 		call.waiter.waited = true
 		switch {
@@ -188,10 +182,9 @@ func (p *plan) serve(q *queue, released string) {
 		case p.room <= 0: // its turn may have come
 			call.examined = false
 			q.arrivals = append(q.arrivals, call)
-		case call.mayUseGap() && len(free) > 0:
-			p.grant(call, locks, free[0])
-			free = free[1:]
-			if len(free) == 0 {
+		case call.mayUseGap() && locks.freeFor(call.Slots) != "":
+			p.grant(call, locks, locks.take(call.Slots))
+			if locks.freeFor(call.Slots) == "" {
 				q.gap.close(call.triesOnce())
 			}
 		default:
@@ -224,7 +217,7 @@ func (call *Call) mayUseGap() bool {
 
 // examine lets those of the new calls pass that need not wait, and returns the others. What it cannot
 // decide yet is left for the next entry.
-func (p *plan) examine(q *queue, arrivals []*Call, locks []fsm.LeaseState) (waiting []*Call) {
+func (p *plan) examine(q *queue, arrivals []*Call, locks *locks) (waiting []*Call) {
 	for _, call := range arrivals {
 		switch {
 		case call.finished:
@@ -241,14 +234,14 @@ func (p *plan) examine(q *queue, arrivals []*Call, locks []fsm.LeaseState) (wait
 
 // bypass gives a call its turn at once if that cannot take the lock from a waiter: the call has a cached
 // response, it will be rejected, or its caller is the holder. A lost grant would otherwise wait for itself.
-func (p *plan) bypass(call *Call, locks []fsm.LeaseState) bool {
-	ids, session, caller := call.waiter.queue.ids, call.Claim.Session, call.Caller
+func (p *plan) bypass(call *Call, locks *locks) bool {
+	ids, session, caller := call.waiter.queue.idsFor(call.Slots), call.Claim.Session, call.Caller
 	if session != nil && p.view.Answered(session.ID, session.Sequence) || caller != nil && caller.TokenID != "" && !p.view.TokenValid(caller.TokenID, p.stampMs) {
 		p.add(&Turn{call: call, id: ids[0]})
 		return true
 	}
-	for i, lock := range locks {
-		turn := Turn{call: call, id: ids[i]}
+	for _, id := range ids {
+		lock, turn := locks.state(id), Turn{call: call, id: id}
 		switch missing := lock.State == 0; {
 		case missing && call.Register:
 			continue
@@ -261,6 +254,8 @@ func (p *plan) bypass(call *Call, locks []fsm.LeaseState) bool {
 		case lock.State.Terminal():
 		case lock.Live == nil || !lock.Live.Owner.SameIncarnation(call.Owner) || lock.Caller != call.waiter.id.caller:
 			continue
+		case !locks.admits(call.Slots, id): // it has reclaimed a slot beside more holders than it allows
+			continue
 		}
 		p.add(new(turn))
 		return true
@@ -268,43 +263,50 @@ func (p *plan) bypass(call *Call, locks []fsm.LeaseState) bool {
 	return false
 }
 
-// grantInOrder gives the free locks to the first waiters, and returns the rest. A waiter that is between
-// two calls has one kept for it.
-func (p *plan) grantInOrder(q *queue, locks []fsm.LeaseState, free []int) (rest []int) {
+// grantInOrder gives the free locks to the first waiters. A waiter that is between two calls has one kept
+// for it. One that must wait blocks those behind it, or a small bound would never be met.
+func (p *plan) grantInOrder(q *queue, locks *locks) {
 	for _, w := range q.waiters {
 		if w.turn != nil && w.turn.takes {
 			continue
 		}
-		if len(free) == 0 || p.room <= 0 {
-			break
+		if p.room <= 0 || locks.freeFor(w.id.slots) == "" {
+			return
 		}
 		if left := q.gap.left(); left > 0 {
 			p.reviewAfter(q, left)
-			break
+			return
 		}
-		if len(w.calls) > 0 && w.turn == nil {
-			// The lock may have been replaced since the call was examined.
-			if newest := w.calls[len(w.calls)-1]; newest.canceled() == nil && !p.bypass(newest, locks) {
-				p.grant(newest, locks, free[0])
-			}
+		newest := w.readyCall()
+		// The lock may have been replaced since the call was examined.
+		ready := newest != nil && !p.bypass(newest, locks)
+		if id := locks.take(w.id.slots); ready {
+			p.grant(newest, locks, id)
 		}
-		free = free[1:]
 	}
-	return free
 }
 
-func (p *plan) grant(call *Call, locks []fsm.LeaseState, slot int) {
+// readyCall returns the call that gets the waiter's turn, or nil if none can take it now.
+func (w *waiter) readyCall() *Call {
+	if len(w.calls) == 0 || w.turn != nil || w.calls[len(w.calls)-1].canceled() != nil {
+		return nil
+	}
+	return w.calls[len(w.calls)-1]
+}
+
+func (p *plan) grant(call *Call, locks *locks, id string) {
 	q := call.waiter.queue
 	if call.waiter.waited {
 		q.gap.grants++
 	}
-	p.claimed[q.ids[slot]] = true
-	p.add(&Turn{call: call, id: q.ids[slot], takes: true, creates: locks[slot].State == 0})
+	p.claimed[id], q.granting[id] = true, locks.holders[id]
+	p.add(&Turn{call: call, id: id, takes: true, creates: locks.state(id).State == 0})
 }
 
 func (p *plan) add(turn *Turn) {
 	call := turn.call
 	turn.queues, call.waiter.turn = p.Queues, turn
+	turn.marks = p.view.Position().Format >= fsm.LockFormat
 	p.turns = append(p.turns, turn)
 	live := &call.Owner.Liveness
 	p.room -= TurnBytes + 2*len(turn.id) + len(call.Kind) + len(call.Owner.OwnerID) + len(call.Owner.IncarnationID)

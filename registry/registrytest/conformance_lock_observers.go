@@ -59,7 +59,7 @@ var lockObserverChecks = []Check{
 			s.lock("a/held", "x")
 			s.release(s.lock("a/released", "x"))
 			s.claim(s.register(lockRegistration(s.id("a/expired"))).ID, owner("x", "1"), 0)
-			s.complete(s.lock("a/finished", "x").ProcessID, success(`1`))
+			s.retire(s.lock("a/finished", "x"))
 			s.process("a/never leased")
 			s.claim(s.process("b"), owner("x", "1"), longTTL)
 			job := s.claim(s.work("a/job", registry.Rerunnable), owner("x", "1"), longTTL).ProcessID
@@ -118,8 +118,9 @@ var lockObserverChecks = []Check{
 			s.renew(third, 50)
 			s.pass(50)
 			o.sees(id, "", 0)
-			o.sees(id, "d", s.lock("l", "d").FencingToken)
-			s.complete(id, success(`1`))
+			last := s.lock("l", "d")
+			o.sees(id, "d", last.FencingToken)
+			s.retire(last)
 			o.sees(id, "", 0)
 		},
 	},

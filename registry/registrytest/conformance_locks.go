@@ -46,6 +46,12 @@ func (s *scene) lock(name, ownerID string) registry.ProcessLease {
 	return s.locked(s.tryLock(s.lockRequest(name, ownerID)))
 }
 
+// retire finishes a lock as its holder, and keeps the lease.
+func (s *scene) retire(held registry.ProcessLease) {
+	s.Helper()
+	must(s.CompleteProcess(s.ctx, held.ProcessID, success(`1`), held.Fence()))(s)
+}
+
 func (s *scene) listLocks(filter registry.LockFilter) []registry.LockStatus {
 	s.Helper()
 	return all(s, pagesOf(s.locks().ListLocks, filter))
@@ -284,9 +290,10 @@ var lockChecks = []Check{
 		Name: "the waiters of a lock that finishes fail, although it is still held",
 		Why:  "spec 5.56, 20.3",
 		check: func(s *scene) {
-			id := s.lock("l", "holder").ProcessID
+			held := s.lock("l", "holder")
+			id := held.ProcessID
 			first, second := s.enqueue(s.lockRequest("l", "a")), s.enqueue(s.lockRequest("l", "b"))
-			s.complete(id, success(`1`))
+			s.retire(held)
 			s.refusedFor(id, registry.CodeTerminal, failure(s.turnOf(first)))
 			s.refusedFor(id, registry.CodeTerminal, failure(s.turnOf(second)))
 			s.refusedFor(id, registry.CodeTerminal, failure(s.tryLock(s.lockRequest("l", "c"))))
@@ -348,7 +355,7 @@ func (s *scene) slotRequest(ownerID string, slots uint32) registry.LockRequest {
 var slotChecks = []Check{
 	{
 		Name: "a semaphore has as many holders as slots, and one queue",
-		Why:  "spec 5.56, 20.1: a lock of the same name is unrelated",
+		Why:  "spec 5.56, 20.1",
 		check: func(s *scene) {
 			leases := together(s, 3, func(i int) (registry.LockOutcome, error) { return s.tryLock(s.slotRequest(string(rune('a'+i)), 3)) })
 			held := mapped(leases, func(o registry.LockOutcome) registry.ProcessLease { return s.locked(o, nil) })
@@ -356,7 +363,6 @@ var slotChecks = []Check{
 			s.same("the slots", mapped(held, func(l registry.ProcessLease) string { return l.ProcessID }), []string{s.id("s/slot-0"), s.id("s/slot-1"), s.id("s/slot-2")})
 			s.refused(registry.CodeNotFound, failure(s.GetProcess(s.ctx, s.id("s"))))
 			s.lockedOut(s.tryLock(s.slotRequest("d", 3)))
-			s.lock("s", "d")
 			first, second := s.enqueue(s.slotRequest("e", 3)), s.enqueue(s.slotRequest("f", 3))
 			s.same("the waiters of the last slot", waitersOf(s.lockStatus(held[2].ProcessID)), []string{"e", "f"})
 			s.release(held[2])

@@ -2302,7 +2302,9 @@ type ProcessRecord struct {
 	// The budgets that the job shares, nearest first. Filled in like descendants.
 	Budgets []*BudgetStatus `protobuf:"bytes,22,rep,name=budgets,proto3" json:"budgets,omitempty"`
 	// The first limit keys and budgets that its steps are waiting for. Filled in like descendants.
-	StepWaits     []*OpenWait `protobuf:"bytes,23,rep,name=step_waits,json=stepWaits,proto3" json:"step_waits,omitempty"`
+	StepWaits []*OpenWait `protobuf:"bytes,23,rep,name=step_waits,json=stepWaits,proto3" json:"step_waits,omitempty"`
+	// It is a lock or a slot of a semaphore, and not a job.
+	Lock          bool `protobuf:"varint,24,opt,name=lock,proto3" json:"lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2496,6 +2498,13 @@ func (x *ProcessRecord) GetStepWaits() []*OpenWait {
 		return x.StepWaits
 	}
 	return nil
+}
+
+func (x *ProcessRecord) GetLock() bool {
+	if x != nil {
+		return x.Lock
+	}
+	return false
 }
 
 // ProcessView says what a process is doing at the time of a read.
@@ -4415,7 +4424,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xc8\b\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xdc\b\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -4444,7 +4453,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x123\n" +
 	"\abudgets\x18\x16 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgets\x124\n" +
 	"\n" +
-	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xc5\x02\n" +
+	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\x12\x12\n" +
+	"\x04lock\x18\x18 \x01(\bR\x04lock\"\xc5\x02\n" +
 	"\vProcessView\x12(\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x12.holdfast.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12+\n" +

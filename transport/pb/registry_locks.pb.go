@@ -41,6 +41,7 @@ type AcquireLockRequest struct {
 	// The cluster deletes the lock once it has been free for 10 s.
 	Temporary bool `protobuf:"varint,9,opt,name=temporary,proto3" json:"temporary,omitempty"`
 	// Unless 0, ask for any one of so many locks, which are named NAME/slot-0 and so on.
+	// While the caller holds one, the name has at most that many holders, whatever others ask for.
 	Slots uint32 `protobuf:"varint,10,opt,name=slots,proto3" json:"slots,omitempty"`
 	// Accept the ID of a job, as ClaimProcessLease does.
 	AllowJob      bool          `protobuf:"varint,11,opt,name=allow_job,json=allowJob,proto3" json:"allow_job,omitempty"`

@@ -1082,7 +1082,7 @@ func (x *PastLease) GetMessage() string {
 	return ""
 }
 
-// WorkCount counts the unfinished processes of a kind.
+// WorkCount counts the unfinished processes of a kind, except locks.
 type WorkCount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Kind    string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -1096,11 +1096,7 @@ type WorkCount struct {
 	// The waiting processes that are only throttled by a limit or a pause.
 	HeldBack uint64 `protobuf:"varint,7,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	// The open questions of these processes.
-	Questions uint64 `protobuf:"varint,8,opt,name=questions,proto3" json:"questions,omitempty"`
-	// The locks among the running processes, the held ones among those, and the locks among the failing.
-	Locks         uint64 `protobuf:"varint,9,opt,name=locks,proto3" json:"locks,omitempty"`
-	HeldLocks     uint64 `protobuf:"varint,10,opt,name=held_locks,json=heldLocks,proto3" json:"held_locks,omitempty"`
-	FailingLocks  uint64 `protobuf:"varint,11,opt,name=failing_locks,json=failingLocks,proto3" json:"failing_locks,omitempty"`
+	Questions     uint64 `protobuf:"varint,8,opt,name=questions,proto3" json:"questions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1187,27 +1183,6 @@ func (x *WorkCount) GetHeldBack() uint64 {
 func (x *WorkCount) GetQuestions() uint64 {
 	if x != nil {
 		return x.Questions
-	}
-	return 0
-}
-
-func (x *WorkCount) GetLocks() uint64 {
-	if x != nil {
-		return x.Locks
-	}
-	return 0
-}
-
-func (x *WorkCount) GetHeldLocks() uint64 {
-	if x != nil {
-		return x.HeldLocks
-	}
-	return 0
-}
-
-func (x *WorkCount) GetFailingLocks() uint64 {
-	if x != nil {
-		return x.FailingLocks
 	}
 	return 0
 }
@@ -2451,7 +2426,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\rclaimed_at_ms\x18\x03 \x01(\x04R\vclaimedAtMs\x12\x1e\n" +
 	"\vended_at_ms\x18\x04 \x01(\x04R\tendedAtMs\x12\x12\n" +
 	"\x04code\x18\x05 \x01(\tR\x04code\x12\x18\n" +
-	"\amessage\x18\x06 \x01(\tR\amessage\"\xc0\x02\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\"\x8e\x02\n" +
 	"\tWorkCount\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
@@ -2460,12 +2435,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\afailing\x18\x05 \x01(\x04R\afailing\x12&\n" +
 	"\x0foldest_ready_ms\x18\x06 \x01(\x04R\roldestReadyMs\x12\x1b\n" +
 	"\theld_back\x18\a \x01(\x04R\bheldBack\x12\x1c\n" +
-	"\tquestions\x18\b \x01(\x04R\tquestions\x12\x14\n" +
-	"\x05locks\x18\t \x01(\x04R\x05locks\x12\x1d\n" +
-	"\n" +
-	"held_locks\x18\n" +
-	" \x01(\x04R\theldLocks\x12#\n" +
-	"\rfailing_locks\x18\v \x01(\x04R\ffailingLocks\"<\n" +
+	"\tquestions\x18\b \x01(\x04R\tquestionsJ\x04\b\t\x10\fR\x05locksR\n" +
+	"held_locksR\rfailing_locks\"<\n" +
 	"\x06Author\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +

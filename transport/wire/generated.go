@@ -2996,6 +2996,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Merged = in.Merged
 	out.Suspect = in.Suspect
 	out.PastLives = rows(in.PastLives, fillPastLife)
+	out.Lock = in.Lock
 	out.LargeResult = pointer(in.LargeResult, largeValueToPB)
 	out.View = pointer(in.View, processViewToPB)
 	out.Budgets = rows(in.Budgets, fillBudgetStatus)
@@ -3026,6 +3027,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		Merged:              m.Merged,
 		Suspect:             m.Suspect,
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
+		Lock:                m.Lock,
 		LargeResult:         optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
 		View:                optional(d, m.View, "view", (*decoder).processView),
 		Budgets:             list(d, m.Budgets, "budgets", (*decoder).budgetStatus),
@@ -4099,9 +4101,6 @@ func fillWorkCount(out *pb.WorkCount, in *registry.WorkCount) {
 	out.OldestReadyMs = in.OldestReadyMs
 	out.HeldBack = in.HeldBack
 	out.Questions = in.Questions
-	out.Locks = in.Locks
-	out.HeldLocks = in.HeldLocks
-	out.FailingLocks = in.FailingLocks
 }
 
 func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
@@ -4117,9 +4116,6 @@ func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
 		OldestReadyMs: m.OldestReadyMs,
 		HeldBack:      m.HeldBack,
 		Questions:     m.Questions,
-		Locks:         m.Locks,
-		HeldLocks:     m.HeldLocks,
-		FailingLocks:  m.FailingLocks,
 	}
 }
 

@@ -175,14 +175,6 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 				return b, 0, err
 			}
 		}
-		if c.Locks > 0 && !d.Locks {
-			locks, err := d.readIncidentalLocks(ctx)
-			if err != nil {
-				return b, 0, err
-			}
-			// The list is newer than the counts, so it may have more.
-			own.running -= min(own.running, int(c.Locks), countFunc(locks, func(lock registry.LockStatus) bool { return lock.Kind == c.Kind }))
-		}
 		b = backlog{b.ready + own.ready, b.running + own.running, b.waiting + own.waiting}
 	}
 	d.locked(func(h *history) {

@@ -58,7 +58,7 @@ func register(ctx context.Context, r registry.Registry, job *registry.ProcessReg
 		return Submitted{}, err
 	}
 	differs := difference(&record.ProcessRegistration, job)
-	if differs != "" && rules.IsLock(&record.ProcessRegistration) {
+	if differs != "" && record.Lock {
 		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
 			"`%s` is the name of a lock: submit the job with another ID, and give the names of locks a prefix, such as `locks/`", job.ID)
 	}

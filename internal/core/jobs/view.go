@@ -26,7 +26,7 @@ const (
 // nowMs is the clock of the state that both were read from. Spec 3.22.
 func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uint64) registry.ProcessView {
 	if job.Status.State.Terminal() {
-		return registry.ProcessView{Phase: registry.PhaseFinished, Attempts: attempts(job, false)}
+		return registry.ProcessView{Phase: registry.PhaseFinished, Attempts: attempts(job, false), Lock: job.Lock}
 	}
 	var view registry.ProcessView
 	if lease != nil && lease.ExpiresAtMs > nowMs {
@@ -34,6 +34,9 @@ func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uin
 		view.Phase, view.Holder = registry.PhaseRunning, lease.Owner.OwnerID
 	} else {
 		view.Phase, view.Waits = phaseWithoutLease(job), openWaits(job)
+	}
+	if job.Lock { // the leases that a lock has lost are no failed attempts
+		return registry.ProcessView{Phase: registry.PhaseRunning, Holder: view.Holder, Lock: true}
 	}
 	view.Attempts = attempts(job, view.Holder != "")
 	view.Failing, _ = rules.Failing(job)

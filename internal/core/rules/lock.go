@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// These values of identity.definition mark a lock that has a kind of its own, and a slot of a semaphore.
-// A lock without either has no mark, because clients register it themselves too, and the
-// registrations must be equal.
+// These values of identity.definition mark a lock, and a slot of a semaphore. A lock that AcquireLock
+// creates without a kind has neither, so that an application can repeat its registration.
 const (
 	lockDefinition = `"holdfast/lock"`
 	slotDefinition = `"holdfast/slot"`
@@ -20,7 +19,7 @@ const (
 // slotInfix separates the name of a semaphore from the number of a slot.
 const slotInfix = "/slot-"
 
-// LockRegistration returns the registration of a process that only names a lock. kind may be empty.
+// LockRegistration returns the registration with which AcquireLock creates a lock. kind may be empty.
 // Workers ignore externally owned processes.
 func LockRegistration(id, kind string) registry.ProcessRegistration {
 	input := registry.ProcessInput{Kind: registry.InputExternal}
@@ -31,11 +30,29 @@ func LockRegistration(id, kind string) registry.ProcessRegistration {
 	return lock
 }
 
+// MarkedLockRegistration is like [LockRegistration], but makes a lock without the help of AcquireLock.
+func MarkedLockRegistration(id, kind string) registry.ProcessRegistration {
+	lock := LockRegistration(id, kind)
+	lock.Identity.Definition = registry.JSON(lockDefinition)
+	return lock
+}
+
 // SlotRegistration is like [LockRegistration] for a slot of a semaphore.
 func SlotRegistration(id, kind string) registry.ProcessRegistration {
 	slot := LockRegistration(id, kind)
 	slot.Identity.Definition = registry.JSON(slotDefinition)
 	return slot
+}
+
+// MayBeLock reports whether AcquireLock would make a process a lock. One that has a parent, a budget
+// or a key is tied to jobs, which must be able to cancel it or wait for it.
+func MayBeLock(r *registry.ProcessRegistration) bool {
+	return r.Disposition == registry.ExternallyOwned && !IsJob(r) && r.Parent == nil && r.Budget == nil && r.Serial == nil && !Merges(r)
+}
+
+// HasLockMark reports whether a registration has the definition of a lock or a slot.
+func HasLockMark(r *registry.ProcessRegistration) bool {
+	return IsSlot(r) || string(r.Identity.Definition) == lockDefinition
 }
 
 // plainLock is the stored registration of a lock without a mark.
@@ -45,14 +62,8 @@ var plainLock = func() *registry.ProcessRegistration {
 	return &lock
 }()
 
-// IsLock reports whether a stored registration is that of a lock or a slot.
-func IsLock(stored *registry.ProcessRegistration) bool {
-	if stored.Disposition != registry.ExternallyOwned {
-		return false
-	}
-	if IsSlot(stored) || string(stored.Identity.Definition) == lockDefinition {
-		return true
-	}
+// IsPlainLock reports whether a stored registration is that of a lock without a mark.
+func IsPlainLock(stored *registry.ProcessRegistration) bool {
 	plain := *plainLock
 	if slices.Equal(stored.LimitKeys, []string{HoldKey}) { // a restore adds it to every process
 		plain.LimitKeys = stored.LimitKeys
@@ -104,6 +115,15 @@ func ErrJobAsLock(id string, state registry.ProcessState) *registry.Error {
 		code, fields = registry.CodeTerminal, registry.Fields{ProcessID: id, State: state.String()}
 	}
 	return registry.Errorf(code, fields, "`%s` is the ID of a job, so it cannot name a lock: use another name, such as `locks/%s`", id, id)
+}
+
+// FieldLock marks the errors that a process gets only because it is a lock.
+const FieldLock = "lock"
+
+// ErrLockAsJob is the error for a call about a job that names a lock.
+func ErrLockAsJob(id string) *registry.Error {
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: id, Field: FieldLock},
+		"`%s` is a lock, not a job: `holdfast lock list %[2]s` shows its holder, and `holdfast lease release --force %[2]s` frees it", id, ShellWord(id))
 }
 
 // ValidateLockRequest checks the arguments of AcquireLock.

@@ -317,15 +317,6 @@ func (WorkCounts) step(s *State) Answer {
 		if p.isFailing() {
 			count.Failing++
 		}
-		if p.isLock() {
-			count.Locks++
-		}
-		if p.isLock() && s.live(p.Lease) {
-			count.HeldLocks++
-		}
-		if p.isLock() && p.isFailing() {
-			count.FailingLocks++
-		}
 		count.Questions += openQuestions(p.Events)
 		counts[kind] = count
 	}

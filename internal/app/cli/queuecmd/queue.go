@@ -77,10 +77,6 @@ failing_locks, whose last holder has lost its lease.`,
 // splitOffLocks returns the counts without the locks, and without the kinds that have nothing else.
 func splitOffLocks(counts []registry.WorkCount) (jobs []registry.WorkCount, locks, held uint64) {
 	for _, c := range counts {
-		locks += c.Locks
-		held += c.HeldLocks
-		c.Running -= c.Locks
-		c.Failing -= c.FailingLocks
 		if c.Ready+c.Running+c.Waiting > 0 {
 			jobs = append(jobs, c)
 		}
