@@ -244,6 +244,11 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 	m = restored(t, goldenFile(t, 7, goldenSnapshot, write(t, locks.m.Snapshot())))
 	want(t, "hash of the restored state of format 7", hashOfSnapshot(t, m.Snapshot()), locks.hash())
 	want(t, "its temporary locks", m.state.locks.deletions.Len(), 1)
+	semaphore := newSemaphoreRig(t)
+	semaphore.must(acquiring("n/slot-1", 2, "a"))
+	m = restored(t, goldenFile(t, 8, goldenSnapshot, write(t, semaphore.m.Snapshot())))
+	want(t, "hash of the restored state of format 8", hashOfSnapshot(t, m.Snapshot()), semaphore.hash())
+	want(t, "the bound of its slot", m.state.leasedUnder("n")[0].lease.Bound, 2)
 }
 
 // A comparison of two hashes would miss a table that neither snapshot writes.

@@ -8,11 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func newLockRig(t *testing.T) *rig {
-	r := newRig(t)
-	r.must(&RaiseFormat{Format: 7})
-	return r
-}
+func newLockRig(t *testing.T) *rig { return newRigAt(t, 7) }
 
 func temporaryLock(id string) *RegisterProcess {
 	return &RegisterProcess{Registration: rules.LockRegistration(id, ""), Hash: hashOf("lock", id), Temporary: true}

@@ -27,7 +27,7 @@ import (
 )
 
 // TestPreviousRelease_RollingUpgrade runs on the data directories that the release has left. Nodes of both
-// versions lead. The cluster keeps the release's format until the last released node is upgraded.
+// versions lead, and one is rolled back. The cluster keeps the release's format until the last released node is upgraded.
 // Covers G11.
 func TestPreviousRelease_RollingUpgrade(t *testing.T) {
 	t.Parallel()
@@ -51,18 +51,48 @@ func TestPreviousRelease_RollingUpgrade(t *testing.T) {
 		if _, err := worker.RegisterProcess(t.Context(), note("under-"+n.ID)); err != nil {
 			t.Errorf("a write under %s: %v", n.ID, err)
 		}
+		for _, slots := range []uint32{0, 2} {
+			if outcome := tryLock(t, worker, fmt.Sprintf("locks/%s/%d", n.ID, slots), "first", slots); outcome.Acquired == nil {
+				t.Errorf("a lock under %s: %+v", n.ID, outcome)
+			}
+		}
 		awaitSameState(t, c)
 	}
 	for _, n := range c.Nodes() {
 		lead(n)
 	}
 	awaitFormat(t, c, r.Format)
+
+	// The release opens what today's node has stored.
+	for _, program := range []string{released, binary} {
+		noError(t, c.Node(0).Stop())
+		startNodes(t, program, c.Node(0))
+		lead(c.Node(0))
+	}
 	for _, n := range c.Nodes()[1:] {
 		noError(t, n.Stop())
 		startNodes(t, binary, n)
 	}
 	lead(c.Node(2))
 	awaitFormat(t, c, fsm.NewestFormat)
+	for _, n := range c.Nodes() {
+		name := "locks/" + n.ID + "/0"
+		if record, err := worker.GetProcess(t.Context(), name); !record.Lock {
+			t.Errorf("%s was not migrated: %v", name, err)
+		}
+		if outcome := tryLock(t, worker, name, "second", 2); outcome.Acquired != nil {
+			t.Errorf("a slot was granted beside the holder of %s", name)
+		}
+	}
+	awaitSameState(t, c)
+}
+
+func tryLock(t *testing.T, c *client.Client, name, ownerID string, slots uint32) registry.LockOutcome {
+	t.Helper()
+	owner := registry.LeaseOwnerIdentity{OwnerID: ownerID, IncarnationID: "1"}
+	outcome, err := c.AcquireLock(t.Context(), registry.LockRequest{Name: name, Owner: owner, TTLMs: 600_000, Register: true, Slots: slots})
+	noError(t, err)
+	return outcome
 }
 
 // submitOrder leaves the job "order", which was restarted, and has a failing step and a warning.

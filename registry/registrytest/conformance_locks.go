@@ -300,6 +300,33 @@ var lockChecks = []Check{
 		},
 	},
 	{
+		Name: "only its holder finishes a held lock",
+		Why:  "spec 5.56, 20.1",
+		check: func(s *scene) {
+			held := s.lock("l", "a")
+			s.refusedFor(held.ProcessID, registry.CodeFenced, failure(s.CompleteProcess(s.ctx, held.ProcessID, success(`1`), nil)))
+			s.refusedFor(held.ProcessID, registry.CodeFenced, failure(s.AppendEvent(s.ctx, held.ProcessID, registry.ForcedCancelRequest(held.ProcessID, nil), nil)))
+			s.release(held)
+			s.complete(held.ProcessID, success(`1`))
+		},
+	},
+	{
+		Name: "calls about jobs do not reach a process that AcquireLock has taken",
+		Why:  "spec 5.56, 20.1: a plain claim changes nothing",
+		check: func(s *scene) {
+			lock, claimed := s.process("lock"), s.process("claimed")
+			s.lock("lock", "a")
+			s.claim(claimed, owner("a", "1"), longTTL)
+			filter := registry.ProcessListFilter{IDPrefix: s.prefix}
+			s.same("the marks", mapped(s.list(filter), func(r registry.ProcessRecord) bool { return r.Lock }), []bool{false, true})
+			ctx := registry.WithoutLocks(s.ctx)
+			s.same("the list", idsOf(must(s.ListProcesses(ctx, filter, registry.PageRequest{}))(s).Items), []string{claimed})
+			s.refusedFor(lock, registry.CodeInvalidArgument, failure(s.GetProcess(ctx, lock)))
+			s.refusedFor(lock, registry.CodeInvalidArgument, failure(s.AppendEvent(ctx, lock, registry.CancelRequest(lock, nil), nil)))
+			must(s.AppendEvent(ctx, claimed, registry.CancelRequest(claimed, nil), nil))(s)
+		},
+	},
+	{
 		Name: "the call that creates a lock chooses its kind",
 		Why:  "spec 5.56, 20.1",
 		check: func(s *scene) {
@@ -369,6 +396,55 @@ var slotChecks = []Check{
 			equal(s, "the first waiter's slot", s.locked(s.turnOf(first)).ProcessID, held[2].ProcessID)
 			s.release(held[0])
 			equal(s, "the second waiter's slot", s.locked(s.turnOf(second)).ProcessID, held[0].ProcessID)
+		},
+	},
+	{
+		Name: "no holder shares a name with more holders than its call allowed",
+		Why:  "spec 5.56, 20.1: a lock allows one",
+		check: func(s *scene) {
+			for _, slots := range [][]uint32{{0, 1}, {1, 0}, {0, 2}, {1, 2}, {2, 3, 3}, {3, 3, 2}} {
+				var held []registry.ProcessLease
+				for i, count := range slots[:len(slots)-1] {
+					held = append(held, s.locked(s.tryLock(s.slotRequest(string(rune('a'+i)), count))))
+				}
+				last := s.slotRequest("z", slots[len(slots)-1])
+				s.lockedOut(s.tryLock(last))
+				s.release(held[0])
+				held[0] = s.locked(s.tryLock(last))
+				for _, lease := range held {
+					s.release(lease)
+				}
+			}
+		},
+	},
+	{
+		Name: "a lock and all numbers of slots have one queue",
+		Why:  "spec 5.56, 20.3: a waiter with a small number would otherwise starve",
+		check: func(s *scene) {
+			s.release(s.lock("s", "a"))
+			first, second := s.locked(s.tryLock(s.slotRequest("a", 3))), s.locked(s.tryLock(s.slotRequest("b", 3)))
+			lock := s.enqueue(s.lockRequest("s", "c"))
+			wide, narrow := s.enqueue(s.slotRequest("d", 3)), s.enqueue(s.slotRequest("e", 2))
+			s.release(first)
+			s.same("the waiters beside a free slot", waitersOf(s.lockStatus(s.id("s"))), []string{"c", "d", "e"})
+			s.release(second)
+			alone := s.locked(s.turnOf(lock))
+			s.same("the held locks", namesOf(s.listLocks(registry.LockFilter{Prefix: s.prefix, Held: true})), []string{s.id("s")})
+			s.release(alone)
+			s.locked(s.turnOf(wide))
+			s.locked(s.turnOf(narrow))
+		},
+	},
+	{
+		Name: "a waiter cannot reclaim a lease that it could not be granted",
+		Why:  "spec 5.56, 20.2",
+		check: func(s *scene) {
+			request := s.slotRequest("a", 2)
+			request.Owner.Liveness = registry.LeaseOwnerLiveness{Kind: registry.LivenessLocalProcess, HostID: "h", BootID: "b", PID: 1, ProcessStart: "1"}
+			held := s.locked(s.tryLock(request))
+			holder := s.lockedOut(s.tryLock(s.lockRequest("s", "b"))).Holder
+			equal(s, "the holder's lock", holder.ProcessID, held.ProcessID)
+			equal(s, "the holder's host", holder.Owner.Liveness.HostID, "")
 		},
 	},
 	{

@@ -90,6 +90,9 @@ func TestKindToken_CreatesLocks(t *testing.T) {
 			for _, request.Kind = range []string{"", "external", "invoice"} {
 				_, err := mail.AcquireLock(ctx, request)
 				wantCode(t, fmt.Sprintf("%s of the kind %q", request.Name, request.Kind), err, registry.CodePermissionDenied)
+				if !strings.Contains(fmt.Sprint(err), "option `kind`") {
+					t.Errorf("the error does not name the option: %v", err)
+				}
 			}
 			wantLocks(t, "the locks after the denials", listLocks(t, s.app, registry.LockFilter{Prefix: request.Name}), "")
 			request.Kind = "mail"
