@@ -100,7 +100,7 @@ func (h *harness) unstamped(t *rapid.T, id string) *call {
 	c := h.drawCall(t, id)
 	switch c.op.(type) {
 	case model.Stamped, model.EndExhausted, model.CreateFailureJobs, model.PruneTerminalProcesses, model.PruneProcesses, model.SetRetention, model.RemoveRetention, model.ChangeSchedule, model.OpenSession, model.CloseSession,
-		model.CreateLock:
+		model.CreateLock, model.ClaimLock:
 		return h.grantCall(t, id)
 	}
 	return c

@@ -141,6 +141,7 @@ var generators = []generator{
 	{"open", 1, (*harness).openCall},
 	{"close", 1, (*harness).closeCall},
 	{"create a lock", 1, (*harness).createLockCall},
+	{"acquire a lock", 1, (*harness).acquireCall},
 }
 
 // weighted has every generator as often as it weighs.

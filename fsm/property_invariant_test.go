@@ -14,7 +14,7 @@ import (
 // liveLease is a lease as reads have shown it.
 type liveLease struct {
 	processID, serialKey string
-	// limitKeys is nil if an update in the entry of the grant may have changed them.
+	// limitKeys is nil if an update in the entry of the grant may have changed them, and for a lock.
 	limitKeys []string
 	// endMs is in lease time.
 	endMs uint64
@@ -108,7 +108,9 @@ func (h *harness) observeLeases(t *rapid.T, all []registry.ProcessRecord, alone 
 		if lease.ExpiresAtMs <= now.ClockMs {
 			continue
 		}
-		if !seen && alone {
+		if r.Lock && now.Format >= 8 {
+			l.limitKeys = nil
+		} else if !seen && alone {
 			l.limitKeys = append(slices.Clone(r.LimitKeys), "kind/"+r.Identity.Kind)
 			granted = append(granted, l.limitKeys...)
 		}

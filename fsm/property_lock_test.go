@@ -19,7 +19,8 @@ var lockIDs = []string{"a", "b", "l", "l/1", "l/2", "m"}
 
 var lockGenerators = []generator{
 	{"create a lock", 8, (*harness).createLockCall},
-	{"claim", 8, (*harness).claimCall},
+	{"claim", 5, (*harness).claimCall},
+	{"acquire", 3, (*harness).acquireCall},
 	{"release", 4, (*harness).releaseCall},
 	{"upkeep", 4, (*harness).upkeepCall},
 	{"keep a lock", 3, (*harness).keepLockCall},
@@ -35,19 +36,27 @@ var lockGenerators = []generator{
 	{"anything", 8, (*harness).anyCall},
 }
 
+func isLock(p *model.Process) bool { return p != nil && p.IsLock() }
+
 func temporary(p *model.Process) bool { return p != nil && p.Temporary }
 
 func lockRegistration(t *rapid.T, id string) registry.ProcessRegistration {
 	kind := pick(t, []string{"", "", "mail"}, "kind of lock")
-	if rarely(t, "slot") {
+	if _, _, named := rules.ParseSlotID(id); named != rarely(t, "not as its ID says") {
 		return rules.SlotRegistration(id, kind)
+	}
+	if rarely(t, "through a wrapper") {
+		return rules.MarkedLockRegistration(id, kind)
 	}
 	return rules.LockRegistration(id, kind)
 }
 
 // createLockCall draws the command with which the leader creates a lock for a waiter.
 func (h *harness) createLockCall(t *rapid.T, id string) *call {
-	id = h.such(t, id, func(p *model.Process) bool { return p == nil })
+	return h.createNamedLockCall(t, h.such(t, id, func(p *model.Process) bool { return p == nil }))
+}
+
+func (h *harness) createNamedLockCall(t *rapid.T, id string) *call {
 	op := model.CreateLock{Registration: lockRegistration(t, id), Temporary: h.position().Format >= 7 && !rarely(t, "permanent")}
 	complete := op.Registration
 	rules.CompleteRegistration(&complete)
@@ -55,7 +64,7 @@ func (h *harness) createLockCall(t *rapid.T, id string) *call {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h.commandCall(op, &fsm.RegisterProcess{Registration: op.Registration, Hash: hash, Temporary: op.Temporary})
+	return h.commandCall(op, &fsm.RegisterProcess{Registration: op.Registration, Hash: hash, Temporary: op.Temporary, Lock: h.model.MarksLocks})
 }
 
 // keepLockCall draws a write that may make a temporary lock permanent.
@@ -236,7 +245,7 @@ func TestLocksAgreeWithTheModel(t *testing.T) {
 		"CreateLock": {"changed", "unchanged", "AlreadyExists"},
 	}, func(t *rapid.T) {
 		h := newHarness(t, seen)
-		h.raiseFormat(t, fsm.NewestFormat)
+		h.raiseFormat(t, pick(t, []uint32{fsm.NewestFormat, fsm.NewestFormat, 7}, "format"))
 		h.ids, h.generators, h.weighted = slices.Concat(lockIDs, processIDs[2:]), lockGenerators, weighted(lockGenerators)
 		check := func(t *rapid.T) {
 			h.checkState(t)

@@ -149,6 +149,7 @@ func (h *harness) commit(t *rapid.T, decidedIn, committedIn uint64, commands ...
 	clear(data)
 	h.records[len(h.records)-1].data = mustEncode(t, fsm.Entry{Term: decidedIn, StampMs: h.stamp, Commands: commands})
 	h.checkInvariants(t, commands)
+	h.checkBounds(t, commands, result)
 	h.observeHolders(t, commands, result)
 	return result
 }

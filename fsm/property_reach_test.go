@@ -70,6 +70,7 @@ func (r *reach) count(before, after *model.State, op model.Op, a model.Answer) {
 		r.countRegistration(before, after, op.Registration, a)
 	}
 	r.countLocks(before, after, op, a)
+	r.countBounds(before, after, op, a)
 	if op, ok := op.(model.ClaimNext); ok {
 		r.countClaims(before, op, a)
 	}

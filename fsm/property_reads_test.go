@@ -38,7 +38,7 @@ func (h *harness) checkReads(t *rapid.T) {
 
 // checkPhases compares the views, which come from records, with the counts, which come from indexes.
 func (h *harness) checkPhases(t *rapid.T) {
-	ctx := registry.WithView(context.Background())
+	ctx := registry.WithoutLocks(registry.WithView(context.Background()))
 	var exhausted []*registry.ProcessRecord
 	h.log.machine.Read(func(v fsm.View) { exhausted = v.Exhausted(registry.MaxPageSize) })
 	byKind := make(map[string]map[registry.Phase]uint64)

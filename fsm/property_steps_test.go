@@ -25,6 +25,9 @@ func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	h.model.KeepsRelied = h.position().Format >= 4
 	h.model.HasVersions = h.position().Format >= 4
 	h.model.HasWorkflows = h.position().Format >= 5
+	if h.position().Format >= 8 {
+		h.model.MarkLocks()
+	}
 }
 
 // stepPaths has more paths than a record lists. Some lie inside others, and some only look as if

@@ -70,6 +70,10 @@ type harness struct {
 	finishes []registry.ProcessChange
 	// observed has the fencing tokens of the held locks, as an observer of the entries knows them.
 	observed map[string]uint64
+	// askedSlots has the numbers of slots of the successful calls of AcquireLock, by fencing token. Leases up
+	// to lastUnbounded were granted below format 8.
+	askedSlots    map[uint64][]uint32
+	lastUnbounded uint64
 }
 
 // countingEntropy is a source of random bits that repeats nothing.
@@ -86,7 +90,7 @@ func newHarness(t *rapid.T, seen *reach) *harness {
 		follower: fsm.NewMachine(), quiet: fsm.NewMachine(), model: model.New(), reach: seen, stamp: 1_000_000,
 		generators: generators, weighted: weighted(generators), seen: map[uint64]registry.ProcessLease{}, registrations: map[string]registry.ProcessRegistration{},
 		logs: map[string]fsm.MemberLog{}, ids: processIDs, live: map[uint64]liveLease{}, prunedLeases: map[uint64]bool{},
-		observed: map[string]uint64{},
+		observed: map[string]uint64{}, askedSlots: map[uint64][]uint32{},
 	}
 	h.saved = append(h.saved, saved{h.follower.Snapshot(), 0})
 	h.takeover(t, 1)

@@ -169,6 +169,9 @@ func (l bulkLog) Propose(_ context.Context, decide decide.Decision) (fsm.Result,
 		l.checkOrder(step.ID, h.model.Processes[next.ProcessID])
 	}
 	for _, request := range step.Cancel {
+		if isLock(h.model.Processes[request.ProcessID]) {
+			l.t.Fatalf("a bulk operation cancels the lock %s", request.ProcessID)
+		}
 		if unfinished(h.model.Processes[request.ProcessID]) {
 			h.model.Do(cancelOf(request))
 			h.reach.seen("a bulk cancel")

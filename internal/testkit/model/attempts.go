@@ -294,7 +294,7 @@ type WorkCounts struct{}
 func (WorkCounts) step(s *State) Answer {
 	counts := map[string]registry.WorkCount{}
 	for _, p := range s.Processes {
-		if p.State != registry.StateRunning {
+		if p.State != registry.StateRunning || p.IsLock() {
 			continue
 		}
 		kind := p.Registration.Identity.Kind

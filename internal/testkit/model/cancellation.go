@@ -15,8 +15,7 @@ func (s *State) cancel(p *Process, before uint64, request registry.ProcessEventA
 		s.endIdle(p, before, output)
 		return
 	}
-	key := request.Replay.Key
-	forced := strings.HasPrefix(key, "process:"+p.Registration.ID+":cancel_requested:") && strings.HasSuffix(key, ":forced")
+	forced := p.isForcedBy(request)
 	if byParent {
 		forced = s.Parent(p).wasForced()
 	}
@@ -39,6 +38,12 @@ func (s *State) cancel(p *Process, before uint64, request registry.ProcessEventA
 		s.Revision = before
 		s.endByStore(p, output)
 	}
+}
+
+// isForcedBy reports whether a cancel request is a forced one.
+func (p *Process) isForcedBy(request registry.ProcessEventAppendRequest) bool {
+	key := request.Replay.Key
+	return strings.HasPrefix(key, "process:"+p.Registration.ID+":cancel_requested:") && strings.HasSuffix(key, ":forced")
 }
 
 // wasForced reports whether a forced request has finished p, which may be nil.

@@ -77,6 +77,10 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 	if (semantics.Terminal != nil || asksToCancel || needsReader) && p.State != registry.StateRunning {           // 8
 		return p.refuseTerminal()
 	}
+	finishes := semantics.Terminal != nil || asksToCancel && p.isForcedBy(request)
+	if finishes && op.Fence == nil && s.isHeldLock(p) { // spec 20
+		return p.refuseFence()
+	}
 	e := registry.ProcessEvent{ // 9
 		ProcessID: op.ProcessID, Sequence: sequence, EventType: request.EventType, Payload: request.Payload,
 		Semantics: semantics, OccurredAtMs: s.ClockMs,

@@ -124,6 +124,7 @@ func (s *State) deleteSessionProcessState(op DeleteSessionProcessState) Answer {
 		if target := p.Registration.WakeTarget; target != nil && target.SessionID == op.SessionID {
 			p.Registration.WakeTarget = nil
 			p.UpdatedAtMs, p.Revision = s.ClockMs, s.Revision+1
+			s.deriveLock(p)
 			changed = true
 		}
 		if !lost[id] || p.State != registry.StateRunning {

@@ -28,15 +28,18 @@ type ClaimProcessLease struct {
 }
 
 func (op ClaimProcessLease) step(s *State) Answer {
-	return s.withClaimable(op.ProcessID, func(p *Process) Answer {
-		switch {
-		case !s.live(p.Lease):
-			return s.grantLease(p, op.Owner, op.TTLMs, op.Token)
-		case sameIncarnation(p.Lease.Owner, op.Owner) && !s.isLastLease(p):
-			return s.setLeaseEnd(p, op.TTLMs)
-		}
-		return s.busy(p)
-	})
+	return s.withClaimable(op.ProcessID, func(p *Process) Answer { return s.claim(p, op, p.plainBound()) })
+}
+
+// claim grants or extends a lease. bound is how many holders the claim allows, or 0. See spec 20.
+func (s *State) claim(p *Process, op ClaimProcessLease, bound uint32) Answer {
+	switch {
+	case !s.live(p.Lease):
+		return s.withinBound(p, bound, func() Answer { return s.grantLease(p, op.Owner, op.TTLMs, op.Token) })
+	case sameIncarnation(p.Lease.Owner, op.Owner) && !s.isLastLease(p):
+		return s.withinBound(p, bound, func() Answer { return s.setLeaseEnd(p, op.TTLMs) })
+	}
+	return s.busy(p)
 }
 
 // ReclaimProcessLease models spec 5.27 with A5 and A6.
@@ -55,11 +58,13 @@ func (op ReclaimProcessLease) step(s *State) Answer {
 		if s.live(p.Lease) && !op.mayTake(p.Lease) {
 			return s.busy(p)
 		}
-		if s.live(p.Lease) {
-			s.loseLease(p)
-			s.fail(p, registry.RunFailure{Code: "holder_died"})
-		}
-		return s.grantLease(p, op.Owner, op.TTLMs, op.Token)
+		return s.withinBound(p, p.plainBound(), func() Answer {
+			if s.live(p.Lease) {
+				s.loseLease(p)
+				s.fail(p, registry.RunFailure{Code: "holder_died"})
+			}
+			return s.grantLease(p, op.Owner, op.TTLMs, op.Token)
+		})
 	})
 }
 

@@ -92,8 +92,11 @@ func (s *State) putLimit(target registry.LimitTarget, r registry.LimitRecord) An
 	return Answer{}
 }
 
-// keys are all keys of a process.
+// keys are all keys of a process. A lock has none.
 func (p *Process) keys() []string {
+	if p.Marked {
+		return nil
+	}
 	return append(slices.Clone(p.Registration.LimitKeys), "kind/"+p.Registration.Identity.Kind)
 }
 
@@ -125,7 +128,7 @@ func (s *State) withPruned(yield func(*Process) bool) {
 // slots has each key once for each live lease under it.
 func (s *State) slots() (keys []string) {
 	for p := range s.withPruned {
-		if s.live(p.Lease) {
+		if s.live(p.Lease) && !p.Marked {
 			keys = append(keys, p.Lease.Keys...)
 		}
 	}
@@ -134,7 +137,7 @@ func (s *State) slots() (keys []string) {
 
 func (s *State) running(key string) (leases uint64) {
 	for p := range s.withPruned {
-		if s.live(p.Lease) && slices.Contains(p.Lease.Keys, key) {
+		if s.live(p.Lease) && !p.Marked && slices.Contains(p.Lease.Keys, key) {
 			leases++
 		}
 	}

@@ -8,35 +8,69 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// isLock reports whether a process is shown as a lock: AcquireLock has marked it, or it is registered
-// exactly as every release registers a lock. See spec 20.
-func (p *Process) isLock() bool {
-	r := p.Registration
-	if r.Disposition != registry.ExternallyOwned {
+// The values of identity.definition that make a process a lock. See spec 20.
+const (
+	lockDefinition = `"holdfast/lock"`
+	slotDefinition = `"holdfast/slot"`
+)
+
+// IsLock is the field lock of the record.
+func (p *Process) IsLock() bool { return p.Marked || p.ResemblesLock }
+
+func (p *Process) definition() string { return string(p.Registration.Identity.Definition) }
+
+// MayBeLock reports whether a process is externally owned, and is neither a job nor tied to jobs by a
+// parent, a budget or a key.
+func (p *Process) MayBeLock() bool {
+	r := &p.Registration
+	tied := r.Parent != nil || r.Budget != nil || r.Serial != nil || r.Unique != nil || r.Debounce != nil
+	return r.Disposition == registry.ExternallyOwned && p.declared("work.step") == nil && !tied
+}
+
+func (p *Process) isDefinedAsLock() bool {
+	return p.MayBeLock() && (p.definition() == lockDefinition || p.definition() == slotDefinition)
+}
+
+// resemblesLock is the rule below format 8: the process has the definition of a lock, or is registered
+// exactly as AcquireLock registers a lock without a kind.
+func (p *Process) resemblesLock() bool {
+	if !p.MayBeLock() {
 		return false
 	}
-	if mark := string(r.Identity.Definition); mark == `"holdfast/lock"` || mark == `"holdfast/slot"` {
-		return true
-	}
 	plain, _ := completed(registry.ProcessRegistration{
-		ID: r.ID, Input: registry.ProcessInput{Kind: registry.InputExternal}, Identity: registry.ProcessIdentity{Kind: "external"},
+		ID: p.Registration.ID, Input: registry.ProcessInput{Kind: registry.InputExternal}, Identity: registry.ProcessIdentity{Kind: "external"},
 		Disposition: registry.ExternallyOwned,
 	})
-	return jsonText(r) == jsonText(plain)
+	return p.isDefinedAsLock() || jsonText(p.Registration) == jsonText(plain)
+}
+
+// deriveLock must follow each change of a registration.
+func (s *State) deriveLock(p *Process) { p.ResemblesLock = !s.MarksLocks && p.resemblesLock() }
+
+// MarkLocks models the raise to format 8.
+func (s *State) MarkLocks() {
+	s.MarksLocks = true
+	for _, p := range s.Processes {
+		p.Marked, p.ResemblesLock = p.IsLock(), false
+	}
+	s.forgetUnusedKeys()
 }
 
 // CreateLock models the registration that AcquireLock makes before its claim if the lock is missing. The
-// claim is an ordinary [ClaimProcessLease], and the model knows nothing about the order of waiters.
+// model knows nothing about the order of waiters.
 type CreateLock struct {
 	Registration registry.ProcessRegistration
 	Temporary    bool
 }
 
 func (op CreateLock) step(s *State) Answer {
-	a := register{Registration: op.Registration, Temporary: op.Temporary}.step(s)
+	a := register{Registration: op.Registration, Lock: true, Temporary: op.Temporary}.step(s)
 	a.Record = nil
 	return a
 }
+
+// isHeldLock reports whether only the holder may finish p, and nobody may delete it.
+func (s *State) isHeldLock(p *Process) bool { return p.Marked && s.live(p.Lease) }
 
 // vacate removes a lease. A lock whose lease has expired has been free since that expiry.
 func (s *State) vacate(p *Process) {
@@ -115,7 +149,7 @@ func (op ListLocks) step(s *State) Answer {
 	var a Answer
 	for _, id := range s.ids() {
 		p := s.Processes[id]
-		listed := p.IsObservable() && (p.Lease.Fencing > 0 || p.isLock())
+		listed := p.IsObservable() && (p.Lease.Fencing > 0 || p.IsLock())
 		selected := (f.Name == "" || f.Name == id) && strings.HasPrefix(id, f.Prefix) && (!f.Held || s.live(p.Lease))
 		if listed && selected {
 			a.Locks = append(a.Locks, s.LockStatus(p))

@@ -63,6 +63,9 @@ type State struct {
 	// KeepsRelied enables the behavior of format 4 and later: a merge retains its holder, a cycle of
 	// serial keys fails a child, and streams have tails. See spec A35 and 10.1. It also enables spec 15.
 	KeepsRelied bool
+	// MarksLocks enables the behavior of format 8 and later: locks are exempt from the rules for jobs, and
+	// the holders of a name are bounded. [State.MarkLocks] sets it. See spec 20.
+	MarksLocks bool
 	// Decided has the event logs by generation, as the leader saw them when it decided the current
 	// operations. If it is nil, the leader sees the current ones.
 	Decided map[uint64][]Event
@@ -141,6 +144,9 @@ type Process struct {
 	// such a lock was created or last became free. See spec 20.
 	Temporary   bool
 	FreeSinceMs uint64
+	// Marked is true for a lock from format 8 on. Below that format, ResemblesLock follows the registration,
+	// and matters only to reads.
+	Marked, ResemblesLock bool
 }
 
 // Event is a stored event. Repeats of it have the same hash.
@@ -166,6 +172,8 @@ type Lease struct {
 	// Isolated is true if its claim isolated crashes, and LostBefore is then the process's LostLeases.
 	Isolated   bool
 	LostBefore uint8
+	// Bound is how many holders the holder's AcquireLock has allowed, or 0.
+	Bound uint32
 }
 
 // Answer is the response to a call. If Code is 0, the field for the method's result is set.
@@ -290,13 +298,16 @@ func (s *State) withProcess(id string, do func(p *Process) Answer) Answer {
 func (s *State) withFence(id string, f *registry.Fence, required bool, do func(p *Process) Answer) Answer {
 	return s.withProcess(id, func(p *Process) Answer {
 		if !p.passesFence(f, required) {
-			a := refuse(registry.CodeFenced, id)
-			current := p.Lease.Fencing
-			a.Fields.FencingToken = &current
-			return a
+			return p.refuseFence()
 		}
 		return do(p)
 	})
+}
+
+func (p *Process) refuseFence() Answer {
+	a := refuse(registry.CodeFenced, p.Registration.ID)
+	a.Fields.FencingToken = new(p.Lease.Fencing)
+	return a
 }
 
 func (p *Process) passesFence(f *registry.Fence, required bool) bool {
@@ -312,6 +323,7 @@ func (s *State) changed(p *Process) {
 	s.Revision++
 	p.Revision = s.Revision
 	p.UpdatedAtMs = s.ClockMs
+	s.deriveLock(p)
 }
 
 func refuse(code registry.Code, id string) Answer {
@@ -336,6 +348,7 @@ func (p *Process) recordAnswer() Answer {
 		CreatedAtMs: p.CreatedAtMs, UpdatedAtMs: p.UpdatedAtMs, ExternalRef: p.ExternalRef, FirstStarted: p.FirstStarted,
 		AbandonRequest: p.AbandonRequest, Wait: p.Wait, Status: registry.ProcessStatus{State: p.State, AwaitOutput: p.Output},
 		Life: p.Life, Revision: p.Revision, Runs: p.Runs, EndedAtMs: endedAtMs, PastLives: p.PastLives, LargeResult: largeResult,
+		Lock: p.IsLock(),
 	}}
 }
 

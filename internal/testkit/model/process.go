@@ -15,8 +15,8 @@ type register struct {
 	Registration registry.ProcessRegistration
 	// Scheduled is true for the job of a schedule, and Spawned if a batch has just recorded its spawn.
 	Scheduled, Spawned bool
-	// Temporary is true for a temporary lock. See spec 20.
-	Temporary bool
+	// Lock is true if AcquireLock creates the process, and Temporary for a temporary lock. See spec 20.
+	Lock, Temporary bool
 }
 
 func (op register) step(s *State) Answer {
@@ -32,15 +32,21 @@ func (op register) step(s *State) Answer {
 	if holder := s.Holder(r); holder != nil {
 		return s.merge(holder, r, hash)
 	}
-	if !op.Scheduled && s.exceedsShare(&Process{Registration: r}) {
+	p := &Process{Registration: r}
+	p.Marked = s.MarksLocks && (p.isDefinedAsLock() || op.Lock && p.MayBeLock())
+	if !op.Scheduled && s.exceedsShare(p) {
 		return refuse(registry.CodeQuotaExceeded, r.ID)
 	}
 	a := s.create(r, hash, op.Spawned)
-	if a.Code == 0 && op.Temporary {
-		p := s.Processes[r.ID]
-		p.Temporary, p.FreeSinceMs = true, s.LeaseTimeMs
+	if a.Code != 0 {
+		return a
 	}
-	return a
+	created := s.Processes[r.ID]
+	created.Marked = p.Marked
+	if op.Temporary {
+		created.Temporary, created.FreeSinceMs = true, s.LeaseTimeMs
+	}
+	return created.recordAnswer()
 }
 
 // completed returns a registration with all its event types, and its hash.
@@ -158,12 +164,15 @@ func (s *State) read(p *Process) *registry.ProcessRecord {
 }
 
 // ListProcesses models spec 5.23.
-type ListProcesses struct{ Filter registry.ProcessListFilter }
+type ListProcesses struct {
+	Filter       registry.ProcessListFilter
+	WithoutLocks bool `json:",omitempty"`
+}
 
 func (op ListProcesses) step(s *State) Answer {
 	var a Answer
 	for _, id := range s.ids() {
-		if p := s.Processes[id]; s.matches(op.Filter, p) {
+		if p := s.Processes[id]; s.matches(op.Filter, p) && !(op.WithoutLocks && p.IsLock()) {
 			a.Records = append(a.Records, *s.read(p))
 		}
 	}
@@ -175,7 +184,7 @@ func (s *State) ids() []string { return slices.Sorted(maps.Keys(s.Processes)) }
 
 // matches is the rule of spec 3.20.
 func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
-	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() && !p.hasOnlyLostItsHolder() || s.isExhausted(p) || s.isNeglected(p))) {
+	if f.Stuck && !(p.State == registry.StateRunning && !p.IsLock() && (p.isFailing() && !p.hasOnlyLostItsHolder() || s.isExhausted(p) || s.isNeglected(p))) {
 		return false
 	}
 	var code string

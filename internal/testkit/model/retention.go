@@ -65,13 +65,13 @@ func (op RemoveRetention) step(s *State) Answer {
 
 // Outlived reports whether the retention rules allow a process to be deleted.
 func (s *State) Outlived(p *Process) bool {
-	return p.State != registry.StateRunning && !p.IsAttached() && s.periodElapsed(p) && !s.Needed(p)
+	return p.State != registry.StateRunning && !p.IsAttached() && s.periodElapsed(p) && !s.Needed(p) && !s.isHeldLock(p)
 }
 
 // Expendable reports whether the retention rules allow a process to be deleted to make room.
 func (s *State) Expendable(p *Process) bool {
 	afterMs := s.ruleOf(p).WhenFullAfterMs
-	if afterMs == nil || p.State != registry.StateCompleted || p.IsAttached() || s.Needed(p) {
+	if afterMs == nil || p.State != registry.StateCompleted || p.IsAttached() || s.Needed(p) || s.isHeldLock(p) {
 		return false
 	}
 	return s.ClockMs >= p.UpdatedAtMs+*afterMs && (s.Archive.ID == "" || s.Archive.has(p))
@@ -142,7 +142,7 @@ func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 		report.PrunedEvents += uint64(len(p.Events))
 	}
 	for _, id := range ids {
-		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && !s.AwaitsCompensation(p) && !s.AwaitsHandler(p) && may(p) {
+		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && !s.AwaitsCompensation(p) && !s.AwaitsHandler(p) && !s.isHeldLock(p) && may(p) {
 			remove(id)
 		}
 	}
