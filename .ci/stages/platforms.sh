@@ -98,15 +98,46 @@ try_mixed_cluster() {
 	each_process wait "${nodes[@]}"
 }
 
+# try_liveness HOLDER... checks that the lock and the job of an emulated process can be reclaimed after
+# its death, and not before.
+try_liveness() {
+	local amd64=$scratch/bin/holdfast port dev holder id code
+	port=$(free_ports)
+	local -x HOLDFAST_ADDRS=127.0.0.1:$port HOLDFAST_TIMEOUT=2m
+	"$amd64" dev --base-port "$port" --http-port $((port + 3)) >liveness.log 2>&1 &
+	dev=$!
+	await_ready liveness.log "$dev"
+	# QEMU reports its own start as that of the process. The delay makes the two differ.
+	(sleep 0.1 && exec "$@") >holder.log 2>&1 &
+	holder=$!
+	await_ready holder.log "$holder"
+	for id in locks/emulated emulated; do
+		code=0
+		"$amd64" lease reclaim "$id" --owner rival --ttl 1m --pid $$ || code=$?
+		if [ "$code" != 3 ]; then
+			echo "reclaiming $id from its live holder exited with $code, and not with 3"
+			return 1
+		fi
+	done
+	kill -KILL "$holder"
+	wait "$holder" || true
+	for id in locks/emulated emulated; do
+		"$amd64" lease reclaim "$id" --owner rival --ttl 1m --pid $$
+	done
+	kill "$dev"
+	wait "$dev"
+}
+
 stage-arm64() {
 	need_programs qemu-aarch64:qemu-user ss:iproute2
 	mkdir "$scratch/arm64"
-	for_platform linux/arm64 go build -o "$scratch/arm64/holdfast" ./cmd/holdfast
+	for_platform linux/arm64 go build -o "$scratch/arm64/" ./cmd/holdfast ./.ci/testdata/holder
 	cd "$scratch/arm64"
 	local holdfast=(qemu-aarch64 ./holdfast) print_token=(printenv HOLDFAST_FENCING_TOKEN)
 	# A supervisor starts its own binary again, which the kernel cannot do for another architecture.
 	local supervisor=("$scratch/bin/holdfast")
 	try_dev
+	try_liveness qemu-aarch64 ./holder
 	try_mixed_cluster "${holdfast[@]}"
 }
 
