@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -56,20 +58,8 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 		return
 	}
 	fields := []any{"caller", write.caller, "method", write.method}
-	if m, ok := request.(interface{ GetProcessId() string }); ok {
-		fields = append(fields, "process", m.GetProcessId())
-	}
-	if m, ok := request.(interface{ GetJobId() string }); ok {
-		fields = append(fields, "process", m.GetJobId())
-	}
-	if m, ok := request.(interface{ GetKey() *pb.ScheduleKey }); ok {
-		fields = append(fields, "schedule", m.GetKey().GetName())
-	}
-	if m, ok := request.(interface{ GetTarget() *pb.LimitTarget }); ok {
-		fields = append(fields, "key", m.GetTarget().GetKey(), "each", m.GetTarget().GetEach())
-	}
-	if m, ok := request.(interface{ GetPerson() string }); ok {
-		fields = append(fields, "person", m.GetPerson())
+	if m, ok := request.(proto.Message); ok {
+		fields = append(fields, subjectOf(m.ProtoReflect())...)
 	}
 	if m, ok := request.(interface{ GetReason() string }); ok {
 		fields = append(fields, "reason", m.GetReason())
@@ -80,9 +70,9 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	case *pb.StartBulkRequest:
 		fields = append(fields, "bulk", m.GetSpec().String())
 	case *pb.SetBulkStateRequest:
-		fields = append(fields, "bulk", m.GetId(), "state", registry.BulkState(m.GetState()))
-	case *pb.RemoveBulkRequest:
-		fields = append(fields, "bulk", m.GetId())
+		fields = append(fields, "state", registry.BulkState(m.GetState()))
+	case *pb.PruneProcessesRequest:
+		fields = append(fields, "filter", m.GetFilter().String())
 	case *pb.RevokePersonRequest:
 		fields = append(fields, "block", m.GetBlock())
 	case *pb.SetLimitRequest:
@@ -138,9 +128,9 @@ func (l *auditLog) recordBatchedReleases(caller *registry.Caller, request any, e
 // recordDeniedJobs records the denials inside a successful response to independent submissions.
 func (l *auditLog) recordDeniedJobs(caller *registry.Caller, request, response any) {
 	submitted, _ := response.(*pb.SubmitJobsResponse)
-	for _, outcome := range submitted.GetOutcomes() {
+	for i, outcome := range submitted.GetOutcomes() {
 		if outcome.Error.GetCode() == pb.ErrorCode_ERROR_CODE_PERMISSION_DENIED {
-			l.record(caller, request, pb.Jobs_SubmitJobs_FullMethodName, wire.ErrorFromPB(outcome.Error))
+			l.record(caller, request.(*pb.SubmitJobsRequest).GetJobs()[i], pb.Jobs_SubmitJobs_FullMethodName, wire.ErrorFromPB(outcome.Error))
 		}
 	}
 }

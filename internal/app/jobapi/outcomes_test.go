@@ -142,7 +142,7 @@ func TestOutcomes_DenialAffectsOneJobAndIsAudited(t *testing.T) {
 	a.call("AwaitJobs", `{"job_ids": ["secret", "j"]}`).has(`{"outcomes": [%s, {"job": {"result": 7}}]}`, denied)
 	lines, err := os.ReadFile(log.Name())
 	check(t, err)
-	if count := strings.Count(string(lines), "method=SubmitJobs refused=PermissionDenied"); count != 1 {
+	if count := strings.Count(string(lines), `method=SubmitJobs kind=secret process="" refused=PermissionDenied`); count != 1 {
 		t.Errorf("the audit log has %d denials, want 1", count)
 	}
 }
