@@ -24,7 +24,7 @@ const releaseTimeout = 5 * time.Second
 //
 // If the handle is from [Lock] on a [Client], and the cluster is unreachable or overloaded, Release
 // returns the error, and the client keeps trying in the background until the cluster responds or the
-// client is closed. It does so for up to 1,024 locks, including those whose lease was lost.
+// client is closed. It does so even if the lease was lost.
 func (l *Lease) Release(ctx context.Context) error {
 	if l.lockedBy != nil {
 		return l.releaseLocked(ctx, l.lockedBy)

@@ -8,12 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-const (
-	// maxPendingReleases bounds the queue of a client. Further leases are left to expire.
-	maxPendingReleases = 1024
-	// releasePause spaces the calls of a client whose retries are disabled.
-	releasePause = 100 * time.Millisecond
-)
+// releasePause spaces the calls of a client whose retries are disabled.
+const releasePause = 100 * time.Millisecond
 
 // releaseLocked is [Lease.Release] for a handle that Lock has acquired through c.
 func (l *Lease) releaseLocked(ctx context.Context, c *Client) error {
@@ -30,30 +26,18 @@ func (l *Lease) releaseLocked(ctx context.Context, c *Client) error {
 // releaseLater queues the failed release of a lock. No lease expires during an outage, so a dropped
 // release would keep its lock from everyone for up to a TTL afterwards. A late release cannot free
 // the lease of a later holder, because each Lock has its own incarnation.
+//
+// It repeats the release until the cluster responds or the client is closed. The client sends one
+// at a time, so that many locks cost an unavailable cluster no more than one.
 func (c *Client) releaseLater(release func(context.Context) error) {
-	c.startReleases.Do(func() {
-		c.pendingReleases = make(chan func(context.Context) error, maxPendingReleases)
-		go c.sendPendingReleases()
-	})
-	select {
-	case c.pendingReleases <- release:
-	default:
-	}
-}
-
-// sendPendingReleases repeats each release until the cluster responds or the client is closed. It
-// sends one at a time, so that many locks cost an unavailable cluster no more than one.
-func (c *Client) sendPendingReleases() {
-	ctx := retry.Promptly(c.ctx)
-	for ctx.Err() == nil {
-		select {
-		case release := <-c.pendingReleases:
-			for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = releasePause {
-				if err := release(ctx); !retry.Transient(err) {
-					break
-				}
+	go func() {
+		c.releaseTurn <- struct{}{}
+		defer func() { <-c.releaseTurn }()
+		ctx := retry.Promptly(c.ctx)
+		for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = releasePause {
+			if err := release(ctx); !retry.Transient(err) {
+				return
 			}
-		case <-ctx.Done():
 		}
-	}
+	}()
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -137,13 +138,12 @@ func TestLock_ReleasesInTheBackground(t *testing.T) {
 				t.Errorf("Release took %v", took)
 			}
 		}
-		if queued := len(c.pendingReleases); queued != 0 {
-			t.Errorf("%d releases are queued besides the one in flight", queued)
-		}
+		synctest.Wait()
 		l.noQuorum.Store(false)
+		l.releases.Store(0)
 		time.Sleep(time.Second)
-		if l.isHeld("nightly") {
-			t.Error("the release is still pending")
+		if sent := l.releases.Load(); l.isHeld("nightly") || sent != 1 {
+			t.Errorf("the release is still pending, or was sent %d times", sent)
 		}
 	})
 	withLockCluster(t, "after a claim with an unknown outcome", func(t *testing.T, l *lockCluster) {
@@ -172,10 +172,10 @@ func TestLock_ReleasesInTheBackground(t *testing.T) {
 			t.Error("the lease was released")
 		}
 	})
-	withLockCluster(t, "with a bounded queue, until the client is closed", func(t *testing.T, l *lockCluster) {
+	withLockCluster(t, "one at a time, and drops none", func(t *testing.T, l *lockCluster) {
 		c := mustDial(t, l.addrs[:1], WithRetryTimeout(0))
 		var leases []*Lease
-		for i := range maxPendingReleases + 10 {
+		for i := range 1100 {
 			lease, err := Lock(t.Context(), c, fmt.Sprint("lock-", i), time.Hour)
 			mustSucceed(t, err)
 			leases = append(leases, lease)
@@ -186,10 +186,25 @@ func TestLock_ReleasesInTheBackground(t *testing.T) {
 		}
 		l.releases.Store(0)
 		time.Sleep(time.Second)
-		if queued, sent := len(c.pendingReleases), l.releases.Load(); queued != maxPendingReleases || sent > 20 {
-			t.Errorf("%d releases are queued, and %d were sent in a second", queued, sent)
+		if sent := l.releases.Load(); sent > 20 {
+			t.Errorf("%d releases were sent in a second", sent)
 		}
-		// Simulated time fails the test if the queue's goroutine outlives the client.
+		l.noQuorum.Store(false)
+		time.Sleep(time.Minute)
+		for _, lease := range leases {
+			if name := lease.Lease().ProcessID; l.isHeld(name) {
+				t.Fatalf("%s is still held", name)
+			}
+		}
+	})
+	withLockCluster(t, "until the client is closed", func(t *testing.T, l *lockCluster) {
+		c := mustDial(t, l.addrs[:1], WithRetryTimeout(0))
+		leases := []*Lease{mustLock(t, c, WithSlots(2)), mustLock(t, c, WithSlots(2))}
+		l.noQuorum.Store(true)
+		for _, lease := range leases {
+			mustBe(t, lease.Release(t.Context()), registry.CodeNoLeader)
+		}
+		// Simulated time fails the test if a goroutine outlives the client.
 		mustSucceed(t, c.Close())
 	})
 }
