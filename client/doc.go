@@ -122,8 +122,8 @@
 // # Locks, semaphores and leader election
 //
 // [Lock] waits for the lease of a named lock, first come first served, and creates the lock on first
-// use. [WithMaxWait] limits the wait, [WithTemporary] suits a lock for each order or customer, and
-// [WithSlots] makes the lock a semaphore.
+// use. The cluster deletes a lock that has been free for 10 s, so each order or customer can have its
+// own. [WithMaxWait] limits the wait, and [WithSlots] makes the lock a semaphore.
 //
 // [ObserveLocks] follows the holders of one lock or of all with a prefix. With [WithOwnerName], that
 // yields the address of an elected leader, or those of a group's members.

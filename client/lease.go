@@ -107,6 +107,7 @@ func Claim(ctx context.Context, r registry.Registry, processID string, owner reg
 	if slices.ContainsFunc(handles.otherHolders(l), func(other *Lease) bool { return other.Err() == nil }) {
 		warningLogger(r).Warn("Claim re-entered a lease that this program already holds; use client.Lock for mutual exclusion", "process", processID, "owner", owner.OwnerID)
 	}
+	l.addToContext(processID)
 	return l, nil
 }
 
@@ -223,7 +224,7 @@ func newLease(ctx context.Context, r registry.Registry, ttl time.Duration, opts 
 		return nil, err
 	}
 	if o.lock != (lockOptions{}) {
-		return nil, invalid("opts", "WithMaxWait, WithOwnerName, WithTemporary, WithKind and WithSlots apply only to client.Lock")
+		return nil, invalid("opts", "WithMaxWait, WithOwnerName, WithPermanent, WithTemporary, WithKind and WithSlots apply only to client.Lock")
 	}
 	return newHandle(ctx, r, o), nil
 }

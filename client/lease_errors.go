@@ -64,8 +64,8 @@ func (l *Lease) endedByOther() *leaseError {
 // BusyError is returned by a claim when another owner holds the lease. It is not a
 // [*registry.Error], because contention is a normal outcome of a claim.
 type BusyError struct {
-	// Holder is the other owner's lease. Each renewal extends its expiry. If [Lock] has found the lock
-	// free, but kept for a waiter that came earlier, only ProcessID is set.
+	// Holder is the other owner's lease. Each renewal extends its expiry. It can be that of a slot of the
+	// lock, or the reverse. If [Lock] has found the lock free, but kept for an earlier waiter, only ProcessID is set.
 	Holder registry.ProcessLease
 }
 

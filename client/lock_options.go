@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -10,7 +11,7 @@ import (
 type lockOptions struct {
 	maxWait         *time.Duration
 	ownerName, kind string
-	temporary       bool
+	temporary       *bool
 	slots           *int
 }
 
@@ -27,18 +28,25 @@ func WithOwnerName(name string) LeaseOption {
 	return func(o *leaseOptions) { o.lock.ownerName = name }
 }
 
-// WithTemporary makes [Lock] create a lock that the cluster deletes once it has been free for 10 s, for a
-// name such as that of an order. Fencing tokens still only grow. An existing lock stays as it is.
-func WithTemporary() LeaseOption { return func(o *leaseOptions) { o.lock.temporary = true } }
+// WithPermanent makes [Lock] create a lock that stays registered while it is free, for calls that do not
+// create a missing one, such as [Client.Claim] or AppendEvent. An existing lock stays as it is.
+func WithPermanent() LeaseOption { return func(o *leaseOptions) { o.lock.temporary = new(false) } }
+
+// WithTemporary makes [Lock] create a temporary lock, which is the default. With a wrapper of a registry,
+// Lock then fails with [registry.ErrUnsupported] instead of creating a permanent one.
+func WithTemporary() LeaseOption { return func(o *leaseOptions) { o.lock.temporary = new(true) } }
 
 // WithKind sets the kind under which [Lock] creates a missing lock, for a token that is limited to some
 // kinds. The default is "external".
 func WithKind(kind string) LeaseOption { return func(o *leaseOptions) { o.lock.kind = kind } }
 
 // WithSlots makes [Lock] a semaphore with up to [registry.MaxLockSlots] holders. Each holds one slot, which
-// is a lock of its own: see [Lease.Slot]. Fencing tokens compare only within a slot, and a semaphore does
-// not exclude the plain lock of the same name.
+// is a lock of its own: see [Lease.Slot]. Fencing tokens compare only within a slot. No holder shares
+// the name with more holders than its own call allows, and a call without slots allows one.
 func WithSlots(slots int) LeaseOption { return func(o *leaseOptions) { o.lock.slots = &slots } }
+
+// slotCount returns 0 for a lock that is no semaphore.
+func (o lockOptions) slotCount() uint32 { return uint32(*cmp.Or(o.slots, new(0))) }
 
 func (o lockOptions) check() error {
 	switch {

@@ -277,20 +277,19 @@ func TestLock_Options(t *testing.T) {
 			}
 		})
 	}
-	inQueue(t, "a temporary lock is deleted, and its tokens still grow", func(t *testing.T, r *memory.Registry) {
-		first := mustLock(t, r, WithTemporary())
+	inQueue(t, "a new lock is deleted, and its tokens still grow", func(t *testing.T, r *memory.Registry) {
+		first := mustLock(t, r)
 		mustSucceed(t, first.Release(t.Context()))
 		var err error
 		for began := time.Now(); err == nil && time.Since(began) < 12*time.Second; time.Sleep(time.Second) {
 			_, err = r.GetProcess(t.Context(), "nightly")
 		}
 		mustBe(t, err, registry.CodeNotFound)
-		if second := mustLock(t, r, WithTemporary()); second.Fence().FencingToken <= first.Fence().FencingToken {
+		if second := mustLock(t, r); second.Fence().FencingToken <= first.Fence().FencingToken {
 			t.Errorf("the token went from %d to %d", first.Fence().FencingToken, second.Fence().FencingToken)
 		}
 	})
 	inQueue(t, "a semaphore fills its slots, and has no more holders", func(t *testing.T, r *memory.Registry) {
-		mustLock(t, r) // the plain lock is another one
 		var inUse [3]atomic.Bool
 		var group sync.WaitGroup
 		began := time.Now()
@@ -309,11 +308,22 @@ func TestLock_Options(t *testing.T) {
 		group.Wait()
 		took(t, began, 4*time.Second, 4*time.Second)
 	})
-	inQueue(t, "a waiter for fewer slots blocks no others", func(t *testing.T, r *memory.Registry) {
-		mustLock(t, r, WithSlots(1))
-		joinQueue(t.Context(), t, r, WithSlots(1))
-		if slot := mustLock(t, r, WithSlots(2), WithMaxWait(0)).Slot(); slot != 1 {
-			t.Errorf("got slot %d", slot)
+	inQueue(t, "a lock is permanent on request, and through a wrapper", func(t *testing.T, r *memory.Registry) {
+		isTemporary := func(name string, through registry.Registry, opts ...LeaseOption) bool {
+			lease, err := Lock(t.Context(), through, name, ttl, opts...)
+			mustSucceed(t, err)
+			defer lease.Close()
+			page, err := r.ListLocks(t.Context(), registry.LockFilter{Name: lease.Lease().ProcessID}, registry.PageRequest{})
+			mustSucceed(t, err)
+			return page.Items[0].Temporary
+		}
+		wrapper := struct{ *memory.Registry }{r}
+		got := []bool{
+			isTemporary("a", r), isTemporary("b", r, WithSlots(2)), isTemporary("c", r, WithTemporary()),
+			isTemporary("d", r, WithPermanent()), isTemporary("e", wrapper), isTemporary("f", wrapper, WithPermanent()),
+		}
+		if want := []bool{true, true, true, false, false, false}; !slices.Equal(got, want) {
+			t.Errorf("the locks are temporary: %v, want %v", got, want)
 		}
 	})
 	inQueue(t, "bad values are rejected", func(t *testing.T, r *memory.Registry) {

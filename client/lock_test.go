@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -66,6 +67,18 @@ type deniesReclaims struct {
 func (r deniesReclaims) ReclaimProcessLease(_ context.Context, _ string, _ registry.LeaseOwnerIdentity, held registry.ProcessLease, _ registry.HolderVerdict, _ uint64) (registry.ProcessLeaseClaimOutcome, error) {
 	*r.count++
 	return registry.ProcessLeaseClaimOutcome{Busy: &held}, nil
+}
+
+type failsRenewals struct {
+	*faultyRegistry
+	until time.Time
+}
+
+func (r failsRenewals) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
+	if time.Now().Before(r.until) {
+		return registry.ProcessLease{}, failure(registry.CodeNoLeader)
+	}
+	return r.Registry.RenewProcessLease(ctx, lease, ttlMs)
 }
 
 func TestLock(t *testing.T) {
@@ -158,6 +171,42 @@ func TestLock(t *testing.T) {
 			}
 		})
 	}
+	run("renews a late grant before the work, and keeps waiting if that fails", func(t *testing.T, r *faultyRegistry) {
+		r.afterClaim = func() error {
+			time.Sleep(ttl / 3)
+			return nil
+		}
+		began := time.Now()
+		lease := mustLock(t, failsRenewals{r, began.Add(ttl / 2)})
+		took(t, began, 2*ttl/3, ttl)
+		if token, left := lease.Fence().FencingToken, lease.TrustLeft(); token != 1 || left < ttl*9/10 {
+			t.Errorf("the lease has the token %d, and is trusted for %v", token, left)
+		}
+	})
+	run("releases a late grant that it cannot renew within the limit", func(t *testing.T, r *faultyRegistry) {
+		r.afterClaim = func() error {
+			time.Sleep(ttl / 3)
+			return nil
+		}
+		_, err := Lock(t.Context(), failsRenewals{r, time.Now().Add(time.Hour)}, "nightly", ttl, WithMaxWait(ttl/2))
+		mustBe(t, err, registry.CodeNoLeader)
+		if held, err := r.GetProcessLease(t.Context(), "nightly"); held != nil || err != nil {
+			t.Errorf("the lease is %+v, %v", held, err)
+		}
+	})
+	run("names the option kind to a token that is restricted to kinds", func(t *testing.T, r *faultyRegistry) {
+		_, token, err := r.CreateToken(t.Context(), registry.TokenRequest{Name: "billing", Role: registry.RoleApp, Kinds: []string{"billing"}, TTLMs: 60_000})
+		mustSucceed(t, err)
+		ctx := registry.WithOptions(t.Context(), registry.CallOptions{Caller: rules.CallerWith(&token)})
+		_, err = Lock(ctx, r, "nightly", ttl)
+		mustBe(t, err, registry.CodePermissionDenied)
+		if !strings.Contains(err.Error(), "the option `kind`") {
+			t.Errorf("the error has no advice: %v", err)
+		}
+		lease, err := Lock(ctx, r, "nightly", ttl, WithKind("billing"))
+		mustSucceed(t, err)
+		lease.Close()
+	})
 	run("rejects a job, whether or not a worker has it", func(t *testing.T, r *faultyRegistry) {
 		_, err := r.RegisterProcess(t.Context(), journal.NewJob("order-2", "ship", registry.JSON(`1`)))
 		mustSucceed(t, err)

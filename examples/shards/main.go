@@ -39,7 +39,7 @@ func main() {
 	// region join
 	me := memberPrefix + rand.Text()[:8]
 	for ctx.Err() == nil {
-		member, err := client.Lock(ctx, c, me, *ttl, client.WithTemporary())
+		member, err := client.Lock(ctx, c, me, *ttl)
 		if err == nil {
 			err = balance(member.Context(), c, me)
 			release(member)

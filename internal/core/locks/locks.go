@@ -11,7 +11,7 @@ import (
 
 // Register creates a process that only names a lock, unless the ID is in use. kind may be empty.
 func Register(ctx context.Context, r registry.Processes, id, kind string) error {
-	_, err := r.RegisterProcess(ctx, rules.LockRegistration(id, kind))
+	_, err := r.RegisterProcess(ctx, rules.MarkedLockRegistration(id, kind))
 	if errors.Is(err, registry.ErrAlreadyExists) {
 		return nil
 	}

@@ -64,7 +64,7 @@ func (w *Waiter) rejectJob(ctx context.Context) error {
 	// A wrapper of the registry may prefix the IDs of its writes and not those of this read, so the
 	// registration has the last word.
 	if errors.Is(err, registry.ErrNotFound) || err == nil && rules.IsJob(&record.ProcessRegistration) {
-		if _, err := r.RegisterProcess(ctx, rules.LockRegistration(id, w.Request.Kind)); err == nil || isTemporary(err) {
+		if _, err := r.RegisterProcess(ctx, rules.MarkedLockRegistration(id, w.Request.Kind)); err == nil || isTemporary(err) {
 			return err
 		}
 		record, err = r.GetProcess(reading, id)
