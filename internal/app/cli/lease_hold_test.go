@@ -110,19 +110,43 @@ func TestLeaseHold(t *testing.T) {
 	t.Run("creates a temporary lock, a lock of a kind, or a slot", func(t *testing.T) {
 		d := newDesk(t)
 		hold(d, "--temporary --kind billing", "exit 0")
-		hold(d, "--slots 2", "exit 0")
+		hold(d, "--slots 2 --permanent", "exit 0")
 		d.claim("p/slot-0", "other")
 		if got := hold(d, "--slots 2", "echo $HOLDFAST_SLOT $HOLDFAST_PROCESS_ID"); got.stdout != "1 p/slot-1\n" {
 			t.Errorf("%+v", got)
 		}
 		page, err := d.ListLocks(t.Context(), registry.LockFilter{}, registry.PageRequest{})
-		if err != nil || len(page.Items) != 3 || !page.Items[0].Temporary || page.Items[0].Kind != "billing" || page.Items[1].Temporary {
+		if err != nil || len(page.Items) != 3 || !page.Items[0].Temporary || page.Items[0].Kind != "billing" || page.Items[1].Temporary || !page.Items[2].Temporary {
 			t.Errorf("the locks are %+v, %v", page.Items, err)
 		}
-		for _, flags := range []string{"--slots 0", "--slots 257", "--max-wait -1s"} {
+		for _, flags := range []string{"--slots 0", "--slots 257", "--max-wait -1s", "--temporary --permanent"} {
 			if got := hold(d, flags, "echo ran"); got.code != cmdline.ExitUsage {
 				t.Errorf("%s: %+v", flags, got)
 			}
+		}
+	})
+	t.Run("creates a temporary lock unless told otherwise", func(t *testing.T) {
+		for flags, want := range map[string]bool{"--register": true, "--register --wait": true, "--kind billing": true, "--permanent": false} {
+			d := newDesk(t)
+			hold(d, flags, "exit 0")
+			page, err := d.ListLocks(t.Context(), registry.LockFilter{}, registry.PageRequest{})
+			if err != nil || len(page.Items) != 1 || page.Items[0].Temporary != want {
+				t.Errorf("%s: the locks are %+v, %v", flags, page.Items, err)
+			}
+		}
+	})
+	t.Run("holds the lease of a job", func(t *testing.T) {
+		d := newDesk(t)
+		d.must("job", "submit", "render", "--id", "p")
+		if got := hold(d, "", "echo $HOLDFAST_PROCESS_ID"); got.code != cmdline.ExitOK || got.stdout != "p\n" {
+			t.Errorf("%+v", got)
+		}
+	})
+	t.Run("keeps waiting after a late grant that it cannot renew", func(t *testing.T) {
+		d := newDesk(t)
+		d.server = &grantsLate{desk: d}
+		if got := hold(d, "--register --wait", "echo ran"); got.code != cmdline.ExitOK || got.stdout != "ran\n" || !strings.Contains(got.stderr, "still waiting") {
+			t.Errorf("%+v", got)
 		}
 	})
 	t.Run("reports a loss that it notices only after the command has exited", func(t *testing.T) {
@@ -180,7 +204,7 @@ func TestLeaseHold(t *testing.T) {
 		// Neither the shell nor what it waits for ends by SIGTERM. As long as one
 		// of them has the command's stdout, the command has not ended.
 		const long = 30 * time.Second
-		got := hold(d, "--ttl 300ms", fmt.Sprintf(`trap "" TERM; sleep %[1]d & echo > %[2]s; wait; sleep %[1]d`, int(long.Seconds()), ready))
+		got := hold(d, "--ttl 3s", fmt.Sprintf(`trap "" TERM; sleep %[1]d & echo > %[2]s; wait; sleep %[1]d`, int(long.Seconds()), ready))
 		if err := <-taken; err != nil {
 			t.Fatal(err)
 		}
@@ -207,6 +231,31 @@ func (r *releasedForWaiter) AcquireLock(ctx context.Context, request registry.Lo
 		err = r.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: lease.ProcessID, LeaseToken: lease.LeaseToken})
 	}
 	return outcome, err
+}
+
+// grantsLate is a desk whose first grant takes 20 s, and whose first renewal fails.
+type grantsLate struct {
+	*desk
+	granted, renewed atomic.Bool
+}
+
+func (g *grantsLate) LeaseClock() time.Duration {
+	if g.granted.Load() {
+		return 20 * time.Second
+	}
+	return 0
+}
+
+func (g *grantsLate) AcquireLock(ctx context.Context, request registry.LockRequest) (registry.LockOutcome, error) {
+	g.granted.Store(true)
+	return g.desk.AcquireLock(ctx, request)
+}
+
+func (g *grantsLate) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
+	if !g.renewed.Swap(true) {
+		return registry.ProcessLease{}, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "an election is in progress")
+	}
+	return g.desk.RenewProcessLease(ctx, lease, ttlMs)
 }
 
 // jumpingLeaseClock is a desk whose leases age by an hour when a file appears.

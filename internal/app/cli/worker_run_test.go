@@ -33,11 +33,16 @@ type shellWorker struct {
 }
 
 func (s *site) shellWorker(t *testing.T, script string, flags ...string) *shellWorker {
-	w := &shellWorker{site: s.at(t), kind: t.Name(), dir: t.TempDir(), exited: make(chan struct{})}
+	s = s.at(t)
+	return s.startInDirectory(t, s.command(append(append([]string{"worker", "run", t.Name()}, flags...), "--", "bash", "-c", script)...))
+}
+
+// startInDirectory starts any command as it would a worker.
+func (s *site) startInDirectory(t *testing.T, process *exec.Cmd) *shellWorker {
+	w := &shellWorker{site: s, process: process, kind: t.Name(), dir: t.TempDir(), exited: make(chan struct{})}
 	log, err := os.Create(filepath.Join(w.dir, "log"))
 	w.check(err)
 	defer log.Close()
-	w.process = w.command(append(append([]string{"worker", "run", w.kind}, flags...), "--", "bash", "-c", script)...)
 	w.process.Dir, w.process.Stderr = w.dir, log
 	w.check(localcluster.Spawn(w.process))
 	go func() { _ = w.process.Wait(); close(w.exited) }()

@@ -27,14 +27,14 @@ func (c *checker) startWorker(ctx context.Context, e *endpoint, output io.Writer
 		output = io.MultiWriter(output, c.Output)
 	}
 	process, err := supervisor.Start(supervisor.Command{
-		Args: c.Command, Env: environment(e), Stdout: output, Stderr: output, OwnGroup: true, Linger: time.Millisecond,
+		Args: c.Command, Env: environment(e), Stdout: output, Stderr: output, OwnGroup: true, Linger: time.Millisecond, Lease: noLease{},
 	})
 	if err != nil {
 		return nil, err
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
-		code, _ := process.WaitContext(ctx, noLease{}, 0) // it has nothing to save
+		code, _ := process.WaitContext(ctx, 0) // it has nothing to save
 		exited(exitError(code))
 	})
 	return running.Wait, nil
@@ -56,7 +56,7 @@ type noLease struct{}
 
 func (noLease) Lost() <-chan struct{}    { return nil }
 func (noLease) Err() error               { return nil }
-func (noLease) TrustLeft() time.Duration { return 0 }
+func (noLease) TrustLeft() time.Duration { return 24 * time.Hour }
 
 // launchers run a command without the caller's environment.
 var launchers = []string{"docker", "docker-compose", "podman", "podman-compose", "nerdctl", "kubectl", "ssh", "sudo", "doas"}

@@ -5,20 +5,22 @@ package supervisor
 import (
 	"encoding/gob"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"runtime"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
 
 // The guard sits between the supervisor and the command. If the supervisor is killed, the guard
 // kills the command and its descendants; a parent-death signal would reach only direct children.
+// If the supervisor is stopped, as by Ctrl-Z, the guard terminates the command by the lease's deadline.
 //
-// The guard reads from a pipe, the lifeline: first a guardRequest, then one byte if the lease is
-// lost. At EOF it kills the command. It forwards the signals that it receives to the command.
+// The guard reads from a pipe, the lifeline: first a guardRequest, then any number of guardOrders.
+// At EOF it kills the command. It forwards the signals that it receives to the command.
 // On a second pipe it writes a guardReply at the start, and a guardReport before it exits.
 
 // guardName is the guard's argv[0]. It differs from the names of this binary and of the command, so
@@ -30,6 +32,15 @@ type guardRequest struct {
 	Command []string
 	Group   int
 	Linger  time.Duration
+	// StopTime is [Command.StopTime], and Deadline is that of the first guardOrder.
+	StopTime, Deadline time.Duration
+}
+
+// guardOrder either asks for a SIGTERM, or has the reading of sharedClock at which the trust in the
+// lease ends.
+type guardOrder struct {
+	Terminate bool
+	Deadline  time.Duration
 }
 
 // guardReply carries the PID of the command, or the reason why it could not be started.
@@ -41,6 +52,8 @@ type guardReply struct {
 // guardReport carries what the exit code cannot.
 type guardReport struct {
 	KilledLeftovers bool
+	// Overdue means that the guard has terminated the command because of the deadline.
+	Overdue bool
 }
 
 // RunGuardIfRequested runs the guard and exits if [Start] launched this process as one. Otherwise
@@ -55,12 +68,16 @@ func RunGuardIfRequested() {
 func runGuard() int {
 	// The parent-death signal fires when the thread that started the command exits.
 	runtime.LockOSThread()
-	lifeline, replies := inherited(1, "lifeline"), gob.NewEncoder(inherited(2, "reply"))
+	lifeline, replies := gob.NewDecoder(inherited(1, "lifeline")), gob.NewEncoder(inherited(2, "reply"))
 	signals := make(chan os.Signal, 16)
 	NotifySignals(signals)
 
 	var request guardRequest
-	if err := gob.NewDecoder(lifeline).Decode(&request); err != nil {
+	if err := lifeline.Decode(&request); err != nil {
+		return exitFailure
+	}
+	if sharedClock() >= request.Deadline {
+		_ = replies.Encode(guardReply{Error: "the lease may have expired meanwhile"})
 		return exitFailure
 	}
 	adoptOrphans()
@@ -74,7 +91,10 @@ func runGuard() int {
 	g := guarded{pid: command.Process.Pid, group: request.Group == 0, linger: request.Linger, exits: make(chan childExit)}
 	_ = replies.Encode(guardReply{PID: g.pid})
 	go g.reap()
-	code := g.await(signals, listen(lifeline))
+	stop := make(chan struct{}, 1)
+	go g.enforce(listen(lifeline), request.Deadline, request.StopTime, stop)
+	code := g.await(signals, stop)
+	g.report.Overdue = g.overdue.Load()
 	_ = replies.Encode(g.report)
 	return code
 }
@@ -89,18 +109,46 @@ func inherited(argument int, name string) *os.File {
 	return os.NewFile(uintptr(fd), name)
 }
 
-// listen returns a channel that receives each byte of the lifeline and is closed at EOF.
-func listen(lifeline io.Reader) <-chan byte {
-	messages := make(chan byte)
+// listen returns the orders on the lifeline. The channel is closed at EOF.
+func listen(lifeline *gob.Decoder) <-chan guardOrder {
+	orders := make(chan guardOrder)
 	go func() {
-		defer close(messages)
-		for one := make([]byte, 1); ; messages <- one[0] {
-			if _, err := io.ReadFull(lifeline, one); err != nil {
+		defer close(orders)
+		for {
+			var order guardOrder
+			if lifeline.Decode(&order) != nil {
 				return
 			}
+			orders <- order
 		}
 	}()
-	return messages
+	return orders
+}
+
+// enforce sends to stop once when the command must be terminated, and closes stop when the command must
+// be killed. The cause is an order or the deadline.
+func (g *guarded) enforce(orders <-chan guardOrder, deadline, stopTime time.Duration, stop chan<- struct{}) {
+	defer close(stop)
+	terminate := sync.OnceFunc(func() { stop <- struct{}{} })
+	for {
+		select {
+		case order, open := <-orders:
+			switch {
+			case !open:
+				return
+			case order.Terminate:
+				terminate()
+			case !g.overdue.Load():
+				deadline = order.Deadline
+			}
+		case <-time.After(deadline - stopTime - sharedClock()):
+			if g.overdue.Swap(true) {
+				return
+			}
+			terminate()
+			stopTime = 0
+		}
+	}
 }
 
 // guarded is the command as the guard tracks it.
@@ -113,7 +161,9 @@ type guarded struct {
 	// exited is set once the command has been reaped, after which its PID may be reused.
 	exited bool
 	exits  chan childExit
-	report guardReport
+	// overdue becomes [guardReport.Overdue].
+	overdue atomic.Bool
+	report  guardReport
 }
 
 type childExit struct {
@@ -135,13 +185,13 @@ func (g *guarded) reap() {
 	}
 }
 
-func (g *guarded) await(signals <-chan os.Signal, messages <-chan byte) (code int) {
+func (g *guarded) await(signals <-chan os.Signal, stop <-chan struct{}) (code int) {
 	lost := false
 	for {
 		select {
 		case s := <-signals:
 			g.signal(s.(syscall.Signal))
-		case _, lost = <-messages:
+		case _, lost = <-stop:
 			if !lost {
 				g.killAll()
 				return 128 + int(syscall.SIGKILL)
@@ -153,7 +203,7 @@ func (g *guarded) await(signals <-chan os.Signal, messages <-chan byte) (code in
 			}
 			g.exited = true
 			if g.linger > 0 {
-				g.awaitDescendants(messages, lost)
+				g.awaitDescendants(stop, lost)
 			} else if lost {
 				g.killAll()
 			}
@@ -169,8 +219,8 @@ func (g *guarded) await(signals <-chan os.Signal, messages <-chan byte) (code in
 const groupPoll = 10 * time.Millisecond
 
 // awaitDescendants returns when the processes that the command has left behind have exited or been
-// killed. If they have been told to terminate, the supervisor decides when their time is up.
-func (g *guarded) awaitDescendants(messages <-chan byte, terminating bool) {
+// killed. If they have been told to terminate, closing stop ends their time.
+func (g *guarded) awaitDescendants(stop <-chan struct{}, terminating bool) {
 	var timeUp <-chan time.Time
 	if !terminating {
 		timeUp = time.After(g.linger)
@@ -182,7 +232,7 @@ func (g *guarded) awaitDescendants(messages <-chan byte, terminating bool) {
 				exits = nil
 			}
 		case <-time.After(groupPoll):
-		case _, open := <-messages:
+		case _, open := <-stop:
 			if !open {
 				g.killAll()
 				return

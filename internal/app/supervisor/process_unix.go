@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -36,14 +37,21 @@ var panicOnFatalSignal = sync.OnceFunc(func() {
 // Forwarding such a signal would deliver it twice.
 func fromTerminal(s os.Signal) bool { return s == syscall.SIGINT || s == syscall.SIGQUIT }
 
+// sharedClock reads a monotonic clock that is the same for the supervisor and the guard.
+func sharedClock() time.Duration {
+	var now unix.Timespec
+	_ = unix.ClockGettime(sharedClockID, &now) // the ID is valid
+	return time.Duration(now.Nano())
+}
+
 // guardLink is the supervisor's connection to the guard.
 type guardLink struct {
 	request guardRequest
 	// pid is the PID of the command.
 	pid int
-	// lifeline is the pipe to the guard. Writing a byte sends SIGTERM to the command, and closing
-	// the pipe kills it.
+	// lifeline is the pipe to the guard, which encoder writes. Closing the pipe kills the command.
 	lifeline *os.File
+	encoder  *gob.Encoder
 	// replies is the pipe from the guard, which decoder reads.
 	replies *os.File
 	decoder *gob.Decoder
@@ -54,7 +62,7 @@ func (p *Process) prepare(command *Command) error {
 	if err != nil {
 		return err
 	}
-	p.link.request.Command, p.link.request.Linger = command.Args, command.Linger
+	p.link.request = guardRequest{Command: command.Args, Linger: command.Linger, StopTime: command.StopTime}
 	if !p.ownGroup {
 		p.link.request.Group = syscall.Getpgrp()
 	}
@@ -75,14 +83,16 @@ func (p *Process) start() error {
 	if err != nil {
 		return errors.Join(err, lifeline.Close())
 	}
-	p.link.lifeline, p.link.replies, p.link.decoder = lifeline, replies, gob.NewDecoder(replies)
+	p.link.lifeline, p.link.encoder = lifeline, gob.NewEncoder(lifeline)
+	p.link.replies, p.link.decoder = replies, gob.NewDecoder(replies)
 	err = p.startWith(requests, reply)
 	_ = reply.Close()
 	if err != nil {
 		return errors.Join(err, lifeline.Close(), replies.Close())
 	}
 	var started guardReply
-	err = errors.Join(gob.NewEncoder(lifeline).Encode(p.link.request), p.link.decoder.Decode(&started))
+	p.link.request.Deadline = p.deadline()
+	err = errors.Join(p.link.encoder.Encode(p.link.request), p.link.decoder.Decode(&started))
 	if err == nil && started.Error != "" {
 		err = errors.New(started.Error)
 	}
@@ -117,13 +127,34 @@ func (p *Process) startWith(files ...*os.File) error {
 // firstFreeFD is above the descriptors that shell redirections commonly use.
 const firstFreeFD = 10
 
+// deadline reads the clock first, so that a pause between the two readings makes the deadline earlier.
+func (p *Process) deadline() time.Duration { return sharedClock() + p.lease.TrustLeft() }
+
+// sendDeadlines tells the guard of renewals, more often as the guard's SIGTERM comes closer.
+func (p *Process) sendDeadlines(exited <-chan struct{}) {
+	for sent := p.link.request.Deadline; ; {
+		select {
+		case <-time.After(max(time.Millisecond, (sent-p.link.request.StopTime-sharedClock())/8)):
+			sent = p.deadline()
+			_ = p.link.encoder.Encode(guardOrder{Deadline: sent}) // the guard may have exited
+		case <-p.lease.Lost():
+			return
+		case <-exited:
+			return
+		}
+	}
+}
+
 func (p *Process) wait() error {
 	defer p.link.replies.Close()
+	exited := make(chan struct{})
+	defer close(exited)
+	go p.sendDeadlines(exited)
 	err := p.cmd.Wait()
 	if _, killed := killedBy(p.cmd.ProcessState); !killed {
 		var report guardReport
 		_ = p.link.decoder.Decode(&report) // a guard that has crashed sends none
-		p.killedLeftovers = report.KilledLeftovers
+		p.killedLeftovers, p.overdue = report.KilledLeftovers, report.Overdue
 	} else if p.ownGroup {
 		// The guard was killed. The kernel then kills the command, but not the rest of its group.
 		_ = syscall.Kill(-p.link.pid, syscall.SIGKILL)
@@ -132,8 +163,8 @@ func (p *Process) wait() error {
 }
 
 // terminate asks the command to exit. Its descendants are killed once it has, unless they may
-// linger.
-func (p *Process) terminate() { _, _ = p.link.lifeline.Write([]byte{'T'}) }
+// linger. The write must not delay the kill, even if a stopped guard has let the pipe fill up.
+func (p *Process) terminate() { go func() { _ = p.link.encoder.Encode(guardOrder{Terminate: true}) }() }
 
 // kill kills the command and its descendants, unless the command has already exited.
 func (p *Process) kill() {

@@ -9,6 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// sharedClockID keeps running during a system suspend, as the clock of a lease does.
+const sharedClockID = unix.CLOCK_BOOTTIME
+
 // executable returns a path to this binary that stays valid after its file has been replaced.
 func executable() (string, error) { return "/proc/self/exe", nil }
 

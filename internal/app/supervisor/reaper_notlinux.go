@@ -5,7 +5,11 @@ package supervisor
 import (
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
+
+const sharedClockID = unix.CLOCK_MONOTONIC
 
 func executable() (string, error) { return os.Executable() }
 

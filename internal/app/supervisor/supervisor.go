@@ -2,9 +2,9 @@
 // "holdfast lease hold" and "holdfast worker run". It terminates the command before the lease can
 // pass to another owner.
 //
-// The command must not outlive a supervisor that is killed, because nothing would renew its lease.
-// On Unix it is therefore started through a guard, a second copy of this binary that kills the
-// command when its pipe to the supervisor closes:
+// The command must not outlive a supervisor that is killed or stopped, because nothing would renew
+// its lease. On Unix it is therefore started through a guard, a second copy of this binary that kills
+// the command when its pipe to the supervisor closes, or the last deadline on that pipe passes:
 //
 //	supervisor ──pipe──► guard ──► command ──► descendants
 //
@@ -16,6 +16,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"time"
 )
 
@@ -44,6 +46,10 @@ type Command struct {
 	// They have this long to exit after the command has, or the whole grace period if the command
 	// is being terminated, and are then killed. It requires OwnGroup.
 	Linger time.Duration
+	// Lease is required. If the supervisor is stopped, the guard sends SIGTERM StopTime before the trust
+	// in the lease ends, and kills the command at that end.
+	Lease    Lease
+	StopTime time.Duration
 }
 
 // Lease is the lease under which a command runs.
@@ -60,24 +66,43 @@ type Lease interface {
 type Process struct {
 	// cmd is the guard on Unix, and the command itself elsewhere.
 	cmd      *exec.Cmd
+	lease    Lease
 	ownGroup bool
 	exited   chan error
 	link     guardLink
-	// killedLeftovers is set before exited receives.
-	killedLeftovers bool
+	// killedLeftovers and overdue are from the guard's report, and are set before exited receives.
+	killedLeftovers, overdue bool
+}
+
+// errOverdue is for a lease that was renewed, but too late for the guard.
+var errOverdue = errors.New("the command was terminated, because holdfast was suspended until its lease was about to expire")
+
+// ignoredAtStart has the signals that the parent has ignored, as nohup does with SIGHUP. The Go runtime
+// reveals that only for SIGHUP and SIGINT, and only until the first [signal.Notify].
+var ignoredAtStart = slices.DeleteFunc(slices.Clone(forwardedSignals), func(s os.Signal) bool { return !signal.Ignored(s) })
+
+// RestoreIgnoredSignals ignores the signals that were ignored at the start, which commands then inherit.
+func RestoreIgnoredSignals() {
+	for _, s := range ignoredAtStart {
+		signal.Ignore(s)
+	}
 }
 
 // NotifySignals relays to c the signals that [Process.Wait] should forward. Undo it with
 // [signal.Stop].
 func NotifySignals(c chan<- os.Signal) {
 	panicOnFatalSignal()
-	signal.Notify(c, forwardedSignals...)
+	for _, s := range forwardedSignals {
+		if !signal.Ignored(s) {
+			signal.Notify(c, s)
+		}
+	}
 }
 
 // Start starts a command. If it succeeds, the caller must call [Process.Wait] or
 // [Process.WaitContext]. It is safe for concurrent use.
 func Start(command Command) (*Process, error) {
-	p := &Process{ownGroup: command.OwnGroup, exited: make(chan error, 1)}
+	p := &Process{lease: command.Lease, ownGroup: command.OwnGroup, exited: make(chan error, 1)}
 	if err := p.prepare(&command); err != nil {
 		return nil, fmt.Errorf("run the command: %w", err)
 	}
@@ -93,10 +118,10 @@ func Start(command Command) (*Process, error) {
 // Wait forwards signals to the command until it exits, and returns the exit code that a shell would
 // report. If the lease is lost first, Wait sends SIGTERM, kills the command and its descendants
 // when [Lease.TrustLeft] has elapsed, and returns [Lease.Err].
-func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost error) {
+func (p *Process) Wait(signals <-chan os.Signal) (code int, lost error) {
 	var trustOver <-chan time.Time
 	defer p.kill()
-	leaseLost := lease.Lost()
+	leaseLost := p.lease.Lost()
 	for {
 		select {
 		case s := <-signals:
@@ -106,12 +131,12 @@ func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost er
 		case <-leaseLost:
 			leaseLost = nil
 			p.terminate()
-			trustOver = time.After(lease.TrustLeft())
+			trustOver = time.After(p.lease.TrustLeft())
 		case <-trustOver:
 			p.kill()
 		case err := <-p.exited:
 			// After a suspension, the exit can be noticed before the loss. Err checks the clock.
-			if lost := lease.Err(); lost != nil {
+			if lost := cmp.Or(p.lease.Err(), p.overdueError()); lost != nil {
 				return 0, lost
 			}
 			return exitCode(p.cmd.ProcessState, err), nil
@@ -123,12 +148,12 @@ func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost er
 // If ctx is canceled or the lease is lost first, it sends SIGTERM, kills the command and its
 // descendants after grace, and returns the reason. The grace period is cut short so that it ends
 // before the trust in the lease does.
-func (p *Process) WaitContext(ctx context.Context, lease Lease, grace time.Duration) (code int, stopped error) {
+func (p *Process) WaitContext(ctx context.Context, grace time.Duration) (code int, stopped error) {
 	defer p.kill()
 	if !canTerminate {
 		grace = 0
 	}
-	canceled, leaseLost := ctx.Done(), lease.Lost()
+	canceled, leaseLost := ctx.Done(), p.lease.Lost()
 	var graceOver, trustOver <-chan time.Time
 	stop := func(reason error) {
 		if stopped == nil {
@@ -143,16 +168,24 @@ func (p *Process) WaitContext(ctx context.Context, lease Lease, grace time.Durat
 			stop(context.Cause(ctx))
 		case <-leaseLost:
 			// The last tenth is for the kill to take effect.
-			leaseLost, trustOver = nil, time.After(lease.TrustLeft()/10*9)
-			stop(lease.Err())
+			leaseLost, trustOver = nil, time.After(p.lease.TrustLeft()/10*9)
+			stop(p.lease.Err())
 		case <-graceOver:
 			p.kill()
 		case <-trustOver:
 			p.kill()
 		case err := <-p.exited:
-			return exitCode(p.cmd.ProcessState, err), stopped
+			return exitCode(p.cmd.ProcessState, err), cmp.Or(stopped, p.overdueError())
 		}
 	}
+}
+
+// overdueError returns why the guard has terminated the command on its own, or nil.
+func (p *Process) overdueError() error {
+	if !p.overdue {
+		return nil
+	}
+	return cmp.Or(p.lease.Err(), errOverdue)
 }
 
 // KilledLeftovers reports whether processes were killed because they outlasted [Command.Linger].

@@ -30,6 +30,7 @@ type holdFlags struct {
 	register       bool
 	kind           string
 	temporary      bool
+	permanent      bool
 	slots          uint32
 	wait           bool
 	maxWait        time.Duration
@@ -48,30 +49,34 @@ not run), and 4 if the lease was lost (the command is terminated).
 With --wait, if another owner holds the lease, it waits for its turn, first come first
 served, also across failovers. It exits with 1 if it is interrupted, or if the cluster
 is unreachable at the start. --max-wait limits the wait, and then the exit code is 3.
---timeout limits each call, not the wait.
+--timeout limits each call, not the wait. A lock is not reentrant: a nested "lease hold"
+that would wait forever for the commands around it exits with 1.
 
 The process must be registered. With --register a missing one is created: it serves
-only as the name of the lock, and is never dispatched to a worker. With --temporary,
-the cluster deletes such a lock once it has been free for 10 s.
+only as the name of the lock, and is never dispatched to a worker. The cluster deletes
+such a lock once it has been free for 10 s, unless it was created with --permanent.
 
 With --slots, up to that many commands run at a time. Each holds the lock ID/slot-N,
 and receives N, from 0, in HOLDFAST_SLOT. Fencing tokens compare only within a slot.
+No command shares the ID with more holders than its own --slots allows, by default one.
 
 The command receives its lease in HOLDFAST_PROCESS_ID, HOLDFAST_FENCING_TOKEN and
 HOLDFAST_LEASE_TOKEN, and the cluster in HOLDFAST_ADDRS and the TLS and token
-variables. Signals sent to holdfast are forwarded to it.
+variables. Signals sent to holdfast are forwarded to it. If SIGHUP or SIGINT is ignored
+at the start, as under nohup, both keep ignoring it.
 
 If the lease cannot be renewed in time, the command gets SIGTERM, then SIGKILL after the
 grace period, which ends before the lease can expire. If a renewal finds the lease gone,
 as after "lease release --force", the command is killed at once, without a grace period.
-If holdfast itself is killed, the command is killed before the lease expires:
+If holdfast itself is killed, or stays suspended as after Ctrl-Z, the command is killed
+before the lease expires:
 
   on Linux           with all of its descendants, including background processes
   on other Unixes    with its process group (see below)
   on other systems   not at all: it keeps running
 
-The command can still outlive its lease if holdfast is suspended, so the resources that
-it writes to should check its fencing token. Processes that it starts through systemd
+The command can still outlive its lease if the machine is suspended, so the resources
+that it writes to should check its fencing token. Processes that it starts through systemd
 or a container engine are not supervised.
 
 If stdin is not a terminal, the command leads its own process group and signals go to
@@ -79,7 +84,7 @@ the whole group. Otherwise it stays in the terminal's group, which receives Ctrl
 directly. Processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold locks/nightly --register -- ./backup.sh
   holdfast lease hold locks/leader --register --wait -- ./scheduler
-  holdfast lease hold locks/order-42 --temporary --max-wait 10s -- ./ship.sh 42
+  holdfast lease hold locks/order-42 --register --max-wait 10s -- ./ship.sh 42
   holdfast lease hold locks/gpus --slots 4 --wait -- ./train.sh
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
 		Args: cmdline.OneAndCommand("process id", true),
@@ -88,10 +93,12 @@ directly. Processes left running after the command exits are not covered by the 
 	cmd.Flags().StringVar(&flags.owner.IncarnationID, "incarnation", "", "incarnation `id` of the owner; the same incarnation reacquires its own lease (default random)")
 	cmdline.BindTTL(cmd, &flags.ttlMs, "how long the lease lasts without renewal")
 	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "grace period between SIGTERM and SIGKILL when the lease cannot be renewed (default a sixth of --ttl)")
-	cmd.Flags().BoolVar(&flags.register, "register", false, "register the process if it does not exist")
+	cmd.Flags().BoolVar(&flags.register, "register", false, "create a temporary lock if the process does not exist")
 	cmd.Flags().BoolVar(&flags.wait, "wait", false, "wait while another owner holds the lease, instead of exiting with 3")
 	cmd.Flags().DurationVar(&flags.maxWait, "max-wait", 0, "wait at most this long, for example 1m; implies --wait")
-	cmd.Flags().BoolVar(&flags.temporary, "temporary", false, "create a missing lock that is deleted when it is free; implies --register")
+	cmd.Flags().BoolVar(&flags.temporary, "temporary", false, "create a missing lock that is deleted when it is free, as --register does")
+	cmd.Flags().BoolVar(&flags.permanent, "permanent", false, "create a missing lock that stays registered when it is free; implies --register")
+	cmd.MarkFlagsMutuallyExclusive("temporary", "permanent")
 	cmd.Flags().StringVar(&flags.kind, "kind", "", "create a missing lock with this `kind`, for a token that is limited to kinds; implies --register")
 	cmd.Flags().Uint32Var(&flags.slots, "slots", 0, "hold one of this `number` of slots (a semaphore); implies --register")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -120,7 +127,7 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 	case f.wait:
 		f.maxWait = locks.NoLimit
 	}
-	f.register = f.register || f.temporary || f.kind != "" || f.slots > 0
+	f.register = f.register || f.temporary || f.permanent || f.kind != "" || f.slots > 0
 	f.ownIncarnation = cmd.Flags().Changed("incarnation")
 	if !f.ownIncarnation {
 		f.owner.IncarnationID = cmdline.RandomID()
@@ -137,6 +144,7 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 
 // hold claims the lease, runs the command, and releases the lease.
 func (g *group) hold(ctx context.Context, s remote.Server, processID string, flags holdFlags, command []string) error {
+	supervisor.RestoreIgnoredSignals()
 	// Before the claim, so that no signal is lost.
 	signals := make(chan os.Signal, 16)
 	supervisor.NotifySignals(signals)
@@ -156,23 +164,32 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		return fmt.Errorf("the command was not run: %w", err)
 	}
 
-	env := g.conn.LeaseEnv(lease.Lease())
-	if _, slot, _ := rules.ParseSlotID(lease.Lease().ProcessID); flags.slots > 0 {
-		env = append(env, "HOLDFAST_SLOT="+strconv.Itoa(slot))
-	}
 	child, err := supervisor.Start(supervisor.Command{
-		Args: command, Env: env, OwnGroup: !g.term.Interactive(),
+		Args: command, Env: g.commandEnv(processID, flags.slots, lease.Lease()), OwnGroup: !g.term.Interactive(),
+		Lease: lease, StopTime: flags.grace,
 		Stdin: g.term.Stdin, Stdout: g.term.Stdout, Stderr: g.term.Stderr,
 	})
 	if err != nil {
 		return err
 	}
-	code, err := child.Wait(lease, signals)
+	code, err := child.Wait(signals)
 	if err != nil {
 		g.term.Report(err)
 		return cmdline.ExitStatus(cmdline.ExitLost)
 	}
 	return cmdline.ExitStatus(code)
+}
+
+// commandEnv returns the variables of the command, which replace those of an enclosing `lease hold`.
+func (g *group) commandEnv(name string, slots uint32, lease registry.ProcessLease) []string {
+	holds := append(enclosingHolds(), locks.NewHold(name, slots, lease))
+	env := append(g.conn.LeaseEnv(lease), holdsVariable+"="+ui.JSON(holds))
+	if slots == 0 {
+		_ = os.Unsetenv("HOLDFAST_SLOT") // the name is valid
+		return env
+	}
+	_, slot, _ := rules.ParseSlotID(lease.ProcessID)
+	return append(env, "HOLDFAST_SLOT="+strconv.Itoa(slot))
 }
 
 // releaseLease reports an error, but does not fail the command.

@@ -3,6 +3,7 @@ package leasecmd
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"os"
 	"os/signal"
@@ -18,43 +19,36 @@ import (
 // This file gets the lease for `lease hold`. The owner carries no liveness information: if this process
 // dies the command may still be running, so no other owner may reclaim the lease before it expires.
 
-func (g *group) acquire(ctx context.Context, s remote.Server, processID string, flags holdFlags, signals chan<- os.Signal) (*client.Lease, error) {
-	if flags.temporary || flags.slots > 0 {
-		return g.await(ctx, s, processID, flags, signals)
-	}
-	claim := func() (*client.Lease, error) {
-		if flags.wait {
-			return g.await(ctx, s, processID, flags, signals)
-		}
-		return client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
-	}
-	lease, err := claim()
-	if flags.register && errors.Is(err, registry.ErrNotFound) {
-		if err := locks.Register(ctx, s, processID, flags.kind); err != nil {
-			return nil, err
-		}
-		return claim()
-	}
-	return lease, err
+// holdsVariable has the leases of all enclosing `lease hold` commands, as a JSON array of [locks.Hold].
+const holdsVariable = "HOLDFAST_HOLDS"
+
+// enclosingHolds ignores a malformed variable, which only serves to detect an endless wait.
+func enclosingHolds() (holds []locks.Hold) {
+	_ = json.Unmarshal([]byte(os.Getenv(holdsVariable)), &holds)
+	return holds
 }
 
-// await outlasts an outage only once it has found the lock taken, so that a wrong address is still an error.
-func (g *group) await(ctx context.Context, s remote.Server, processID string, flags holdFlags, signals chan<- os.Signal) (lease *client.Lease, err error) {
-	waiter := &locks.Waiter{Registry: s, Queue: s, Limit: flags.maxWait, Clock: client.Clock(s)}
+// acquire outlasts an outage only once the cluster has responded, so that a wrong address is still an error.
+func (g *group) acquire(ctx context.Context, s remote.Server, processID string, flags holdFlags, signals chan<- os.Signal) (lease *client.Lease, err error) {
+	waiter := &locks.Waiter{Registry: s, Queue: s, Limit: flags.maxWait, LimitOption: "--max-wait", Holds: enclosingHolds(), Clock: client.Clock(s)}
+	if !flags.wait {
+		waiter.RetryTimeout = g.conn.Timeout
+	}
 	waiter.Request = registry.LockRequest{
 		Name: processID, Owner: flags.owner, TTLMs: flags.ttlMs, WaitMs: min(flags.ttlMs/3, registry.MaxLockWaitMs),
-		Register: flags.register, Kind: flags.kind, Temporary: flags.temporary, Slots: flags.slots, AllowJob: true,
+		Register: flags.register, Kind: flags.kind, Temporary: flags.register && !flags.permanent, Slots: flags.slots, AllowJob: true,
 	}
+	waiting, responded := false, false
 	waiter.Keep = func(granted registry.ProcessLease, sent time.Duration) (err error) {
+		responded = true
 		lease, err = client.Keep(ctx, s, granted, sent, flags.ttl, client.WithStopTime(flags.grace))
 		return err
 	}
-	waiting := false
 	waiter.Held = func(held *locks.HeldError) {
 		if waiting {
 			return
 		}
-		waiting = true
+		waiting, responded = true, true
 		signal.Stop(signals) // there is no command to forward them to, so SIGHUP, for example, ends the wait
 		if held.Holder == nil {
 			g.term.Notice("waiting for the lease, behind other waiters")
@@ -63,10 +57,10 @@ func (g *group) await(ctx context.Context, s remote.Server, processID string, fl
 		g.term.Notice("waiting for the lease, which %q holds", held.Holder.Owner.OwnerID)
 	}
 	waiter.Failed = func(err error) bool {
-		if waiting {
+		if responded {
 			g.term.Notice("still waiting for the lease: %v", err)
 		}
-		return waiting
+		return responded
 	}
 	err = waiter.Wait(ctx)
 	supervisor.NotifySignals(signals)

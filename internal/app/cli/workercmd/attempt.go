@@ -36,7 +36,7 @@ var errOutputTooLarge = work.Fail(work.FailureOutput, fmt.Errorf(
 	"the command wrote more than %d bytes to stdout: write logs to stderr, and store a large result elsewhere and print its location", registry.MaxValueBytes))
 
 // runAttempt is the handler of worker run: it runs the command for one attempt at a job.
-func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.Run, input registry.JSON, command []string, grace time.Duration) (registry.JSON, error) {
+func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.Run, input registry.JSON, command []string, f *workerFlags) (registry.JSON, error) {
 	if ctx.Err() != nil {
 		// A canceled job is replayed for its cleanup, and a command has none.
 		return nil, context.Cause(ctx)
@@ -60,13 +60,14 @@ func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.R
 	defer streams.close()
 	child, err := supervisor.Start(supervisor.Command{
 		Args: command, Env: env, OwnGroup: true, Linger: linger,
+		Lease: run.Lease(), StopTime: f.ttl() / 20, // the default of client.WithStopTime
 		Stdin: streams.child[0], Stdout: streams.child[1], Stderr: streams.child[2],
 	})
 	if err != nil {
 		return nil, err
 	}
 	streams.started()
-	code, stopped := child.WaitContext(ctx, run.Lease(), grace)
+	code, stopped := child.WaitContext(ctx, f.grace)
 	complete := streams.await(stopped == nil)
 	switch {
 	case stopped != nil:

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -56,11 +57,13 @@ or with more than 64 MiB or binary data, the job fails permanently.
 The command runs in its own process group. The group gets SIGTERM, and SIGKILL after --grace, when
 the job is canceled, its attempt times out or its lease is lost. The kill comes earlier if another
 worker could otherwise get the job. Background processes are killed two seconds after the command
-has exited. If the worker is killed, so is the command, as described in "holdfast lease hold --help".
+has exited. If the worker is killed or stays suspended, the command is killed before its lease expires,
+as described in "holdfast lease hold --help".
 
 On SIGTERM or Ctrl-C the worker claims no more jobs and waits up to --drain-timeout for its
 commands. It then stops them and releases their jobs, which does not count as a failed attempt.
-A second signal ends the worker at once.`,
+A second signal ends the worker at once. If SIGHUP or SIGINT is ignored at the start, as under nohup,
+the worker and its commands keep ignoring it.`,
 		Example: `  holdfast worker run resize --concurrency 4 -- ./resize.sh
   holdfast worker run shout -- tr a-z A-Z
   holdfast worker run report --ttl 1m --drain-timeout 5m -- python3 report.py`,
@@ -84,6 +87,8 @@ A second signal ends the worker at once.`,
 	}
 	return cmd
 }
+
+func (f *workerFlags) ttl() time.Duration { return time.Duration(f.ttlMs) * time.Millisecond }
 
 func (f *workerFlags) check() error {
 	switch {
@@ -150,10 +155,11 @@ func checkExecutable(name string) error {
 
 // runWorker processes jobs until ctx is canceled and the worker has drained.
 func (g *group) runWorker(ctx context.Context, f *workerFlags, kind string, command []string) error {
+	supervisor.RestoreIgnoredSignals()
 	g.term.LockStderr()
 	logger := g.term.Log(slog.LevelInfo).Logger()
 	options := []work.WorkerOption{
-		work.WithConcurrency(f.concurrency), work.WithMaxHung(0), work.WithLeaseTTL(time.Duration(f.ttlMs) * time.Millisecond), work.WithDrainTimeout(f.drain),
+		work.WithConcurrency(f.concurrency), work.WithMaxHung(0), work.WithLeaseTTL(f.ttl()), work.WithDrainTimeout(f.drain),
 		// Starting a process takes longer than a claim, so prefetching would gain little.
 		work.WithoutPrefetch(), work.WithLogger(logger), work.WithObserver(func(s work.Settled) {
 			switch s.Outcome {
@@ -169,7 +175,7 @@ func (g *group) runWorker(ctx context.Context, f *workerFlags, kind string, comm
 	return g.conn.WithClient(func(s remote.Server) error {
 		w := work.NewWorker(s, options...)
 		work.Handle(w, kind, func(ctx context.Context, run *work.Run, input registry.JSON) (registry.JSON, error) {
-			return g.runAttempt(ctx, logger, run, input, command, f.grace)
+			return g.runAttempt(ctx, logger, run, input, command, f)
 		})
 		logger.Info("worker started", "kind", kind, "concurrency", f.concurrency)
 		defer context.AfterFunc(ctx, func() {
