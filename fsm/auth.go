@@ -216,7 +216,8 @@ func (s *state) checkToken(c Command) *registry.Error {
 	if body, ok := c.Body.(*SignalOrRegister); ok { // the holder of the key has the same kind
 		c.Body = &body.Register
 	}
-	if t.Role == registry.RoleSubmitter && !submitterMay(c) {
+	register, _ := c.Body.(*RegisterProcess) // a lock would evade the share of its kind
+	if t.Role == registry.RoleSubmitter && (!submitterMay(c) || register != nil && s.createsLock(register)) {
 		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 			"a submitter may only send signals and answers, and submit jobs that have no parent, cause or wake target: use a token of role app")
 	}

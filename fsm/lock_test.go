@@ -100,6 +100,8 @@ func TestLock_UsesNoShare(t *testing.T) {
 	r.submit("mail", "only")
 	r.must(registering(rules.LockRegistration("after", "mail")))
 	r.refused(r.do(work("another", "mail", registry.Rerunnable)), registry.CodeQuotaExceeded)
+	r.token("submitter", registry.Token{Role: registry.RoleSubmitter})
+	r.refused(r.by("submitter", registering(rules.LockRegistration("of a submitter", "mail"))), registry.CodePermissionDenied)
 }
 
 // Covers G27.

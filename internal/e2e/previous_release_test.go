@@ -52,7 +52,7 @@ func TestPreviousRelease_RollingUpgrade(t *testing.T) {
 			t.Errorf("a write under %s: %v", n.ID, err)
 		}
 		for _, slots := range []uint32{0, 2} {
-			if outcome := tryLock(t, worker, fmt.Sprintf("locks/%s/%d", n.ID, slots), "first", slots); outcome.Acquired == nil {
+			if outcome := tryNewLock(t, worker, fmt.Sprintf("locks/%s/%d", n.ID, slots), "first", slots); outcome.Acquired == nil {
 				t.Errorf("a lock under %s: %+v", n.ID, outcome)
 			}
 		}
@@ -80,14 +80,14 @@ func TestPreviousRelease_RollingUpgrade(t *testing.T) {
 		if record, err := worker.GetProcess(t.Context(), name); !record.Lock {
 			t.Errorf("%s was not migrated: %v", name, err)
 		}
-		if outcome := tryLock(t, worker, name, "second", 2); outcome.Acquired != nil {
+		if outcome := tryNewLock(t, worker, name, "second", 2); outcome.Acquired != nil {
 			t.Errorf("a slot was granted beside the holder of %s", name)
 		}
 	}
 	awaitSameState(t, c)
 }
 
-func tryLock(t *testing.T, c *client.Client, name, ownerID string, slots uint32) registry.LockOutcome {
+func tryNewLock(t *testing.T, c *client.Client, name, ownerID string, slots uint32) registry.LockOutcome {
 	t.Helper()
 	owner := registry.LeaseOwnerIdentity{OwnerID: ownerID, IncarnationID: "1"}
 	outcome, err := c.AcquireLock(t.Context(), registry.LockRequest{Name: name, Owner: owner, TTLMs: 600_000, Register: true, Slots: slots})

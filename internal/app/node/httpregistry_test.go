@@ -81,6 +81,9 @@ func postOnce[T any](ctx context.Context, r httpRegistry, method string, request
 		return answer, err
 	}
 	sent.Header.Set("Content-Type", "application/json")
+	if options.WithoutLocks {
+		sent.Header.Set("Holdfast-Accept", "without-locks")
+	}
 	response, err := http.DefaultClient.Do(sent)
 	if err != nil {
 		return answer, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "no answer: %v", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -271,8 +272,8 @@ func TestAcquireLock_AtTheQuota(t *testing.T) {
 func TestAcquireLock_WithAFullShare(t *testing.T) {
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 1, nil).Addrs())
-	held := firstLock(t, c)
-	wantCode(t, "the share", c.SetLimit(t.Context(), registry.LimitTarget{Key: "kind/mail"}, registry.Limit{Unfinished: new(uint64(1))}), 0)
-	wantOnlyExistingLocks(t, c, held)
-	mustLock(t, c, lockOf("another kind", "invoice", "a"))
+	wantCode(t, "the share", c.SetLimit(t.Context(), registry.LimitTarget{Key: "kind/external"}, registry.Limit{Unfinished: new(uint64(1))}), 0)
+	mustLock(t, c, lockOf("before", "", "a"))
+	must(c.RegisterProcess(t.Context(), rules.LockRegistration("no lock", "")))
+	mustLock(t, c, lockOf("after", "", "a"))
 }

@@ -85,8 +85,9 @@ var reached = map[string]string{
 		CurrentFailure StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 Unforeseen
-		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes ShellWord`,
-	"only the views and counts of locks go by these, and no command reads them": `IsJob IsLock IsSlot MatchesLock`,
+		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes ShellWord MatchesLock`,
+	"spec 20.1 fixes which processes are locks and slots, and the field of their rejections": `
+		HasLockMark IsJob IsPlainLock IsSlot MayBeLock ParseSlotID FieldLock="lock"`,
 	"only the index of open questions goes by these, and no command reads it": `
 		Round.Open Round.Describe Round.DeadlineMs Expired OutcomePath ParentPath SentNumber`,
 	"spec 16.2 fixes which events open and close a question with approvers": `
