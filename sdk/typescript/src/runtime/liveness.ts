@@ -92,7 +92,8 @@ function digestOf(machine: Machine): string {
 }
 
 function startOf(machine: Machine, pid: number): string {
-  const stat = read(machine, `proc/${pid}/stat`);
+  // qemu-user fakes the start time in a process's own proc/PID/stat, but not in that of its main thread.
+  const stat = read(machine, `proc/${pid}/task/${pid}/stat`);
   // The name is in parentheses, and can contain anything.
   const end = stat.lastIndexOf(") ");
   const start = stat.slice(end + 2).match(/\P{White_Space}+/gu)?.[startAfterName - 1];
