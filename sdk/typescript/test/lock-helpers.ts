@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import type { Holdfast, Lock, LockOptions, LockStatus } from "holdfast-sdk";
 import { deferred, eventually } from "./helpers.js";
 
-const program = fileURLToPath(new URL("lock-program.js", import.meta.url));
+export const program = fileURLToPath(new URL("lock-program.js", import.meta.url));
 
 export interface Program {
   child: ChildProcess;

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockBusyError, LockLostError, type LockOptions } from "holdfast-sdk";
@@ -11,11 +10,6 @@ const node = sharedNode();
 /** No test can wait for such a lease to expire. */
 const longTtl = { ttlMs: 600_000 };
 const unreachable = () => assert.fail("the block has run");
-
-async function aborted(signal: AbortSignal): Promise<unknown> {
-  if (!signal.aborted) await once(signal, "abort");
-  return signal.reason;
-}
 
 test("a lock is renewed while the event loop is blocked", async (t) => {
   const { app, kind: name } = new Fixture(t, [node()]);
@@ -77,6 +71,16 @@ void describe("locks", { concurrency: true }, () => {
     const third = app.withLock(name, { slots: 2 }, (lock) => lock.slot);
     await holders[1]?.release();
     assert.deepEqual([...holders.map(({ lock }) => lock.slot), await third], [0, 1, 1]);
+  });
+
+  test("a lock is not a job", async (t) => {
+    const { app, kind } = new Fixture(t, [node()]);
+    await hold(t, app, kind, { kind });
+    assert.equal((await app.jobs({ kind }).next()).value, undefined);
+    assert.equal((await app.jobs({ kind, order: "newest" }).next()).value, undefined);
+    assert.equal((await app.queues()).get(kind), undefined);
+    const calls = [() => app.restart(kind), () => app.raiseBudget(kind, { tokens: 1 })];
+    for (const call of calls) await assert.rejects(call, { code: "InvalidArgument", message: /lease release --force/ });
   });
 
   test("invalid options are rejected", async (t) => {
@@ -257,37 +261,16 @@ void describe("timeouts of locks", { concurrency: true }, () => {
     assert.equal((await statusOf(app, name))?.fencingToken, lock.fencingToken);
   });
 
-  test("another cluster ends the handle at its next renewal, and serves later locks", async (t) => {
-    const other = await startCluster();
-    t.after(() => other.stop());
-    let target = node();
-    const url = await proxy(t, target, async ({ method, headers, body }) => {
-      const sent = ["content-type", "holdfast-cluster"].flatMap((key) => (headers[key] ? [[key, headers[key]]] : []));
-      return fetch(`${target}/api/v1/${method}`, { method: "POST", headers: sent as [string, string][], body });
+  test("a limited wait releases a late grant that it could not renew", async (t) => {
+    const url = await proxy(t, node(), async ({ method, forward }) => {
+      if (method === "RenewProcessLease") return rejection("NoLeader", "no leader");
+      const response = await forward();
+      if (method === "AcquireLock") await sleep(2100);
+      return response;
     });
     const { app, kind: name } = new Fixture(t, [url]);
-    const { lock, release } = await hold(t, app, name, { ttlMs: 6000 });
-    target = other.nodes[0] ?? "";
-    assert.match(String(await aborted(lock.signal)), /another cluster has replaced/);
-    await assert.rejects(release(), LockLostError);
-    assert.equal(await app.withLock(name, () => "done"), "done");
-
-    // An address of another cluster is only skipped while one's own responds.
-    let failed = false;
-    const flaky = await proxy(t, node(), async ({ method, forward }) => {
-      if (method !== "RenewProcessLease" || failed) return forward();
-      failed = true;
-      return rejection("NoLeader", "no leader");
-    });
-    const mixed = new Fixture(t, [flaky, target]).app;
-    await mixed.withLock(`${name}-mixed`, { ttlMs: 6000 }, async () => {
-      const expiry = async () => Number((await statusOf(mixed, `${name}-mixed`))?.expiresAt);
-      const first = await expiry();
-      await eventually(async () => (await expiry()) > first);
-    });
-
-    app.connect({ nodes: [node()], cluster: "unknown", env: {} });
-    await assert.rejects(app.withLock(name, unreachable), { code: "OtherCluster" });
+    await assert.rejects(app.withLock(name, { ttlMs: 6000, maxWaitMs: 0 }, unreachable), { code: "NoLeader" });
+    assert.equal((await statusOf(app, name))?.holder, undefined);
   });
 
   test("a failed release is repeated in the background, and does not prevent an exit", async (t) => {

@@ -1,4 +1,5 @@
 // The caller of the failover and lock scenarios: see sdk/scenarios/README.md.
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Holdfast, LockLostError } from "holdfast-sdk";
 
@@ -40,12 +41,25 @@ async function keepCounting(url: string): Promise<never> {
   }
 }
 
+async function hold(name: string): Promise<void> {
+  await app.withLock(name, { ttlMs: 4000 }, async () => {
+    console.log("ok");
+    await text(process.stdin);
+  });
+}
+
 switch (process.env.SCENARIO_CALL) {
   case "submit":
     await submit(argument);
     break;
   case "count":
     await keepCounting(argument);
+    break;
+  case "hold":
+    await hold(argument);
+    break;
+  case "nest":
+    await app.withLock(argument, () => app.withLock(argument, () => undefined));
     break;
   default:
     await awaitResult(argument);

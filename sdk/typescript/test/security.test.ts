@@ -148,28 +148,32 @@ test("an idle TLS connection is closed before the node would close it", async (t
   assert.ok(socket.destroyed);
 });
 
-test("a lock with a rejected token closes the connections of its probes", async (t) => {
+test("a node of another cluster is skipped, although it only rejects the token", async (t) => {
   const keys = { cert: readFileSync(file("certs/n1.pem")), key: readFileSync(file("certs/n1-key.pem")) };
-  const server = createHttpsServer(keys, (_, response) => {
-    response.writeHead(401).end(JSON.stringify({ code: "Unauthenticated", definite: true }));
+  const server = createHttpsServer(keys, (request, response) => {
+    const code = request.url?.endsWith("/DurabilityTier") ? "OtherCluster" : "Unauthenticated";
+    response.writeHead(400).end(JSON.stringify({ code, definite: true }));
   });
-  server.keepAliveTimeout = 0;
-  const sockets: Socket[] = [];
-  server.on("secureConnection", (socket) => sockets.push(socket));
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close());
-  const nodes = [`https://127.0.0.1:${(server.address() as AddressInfo).port}`];
-  const app = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: "expired" }, { nodes });
+  const other = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const status = await holdfast(`cluster status --addrs ${grpc} --output json`, identity("operator"));
+  const { cluster_id: cluster } = JSON.parse(status) as { cluster_id: string };
+  const env = { HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: await createToken("skipping", "external") };
 
-  await assert.rejects(
-    app.withLock("any", {}, () => null),
-    { code: "Unauthenticated" },
-  );
-  const [own, ...probes] = sockets;
-  assert.ok(probes.length > 0);
-  await eventually(() => probes.every((socket) => socket.closed));
-  // The idle timeout would have closed the older connection first.
-  assert.equal(own?.closed, false);
+  const app = connect(env, { nodes: [other, http], cluster });
+  await assert.rejects(app.get("missing"), { code: "NotFound" });
+  assert.equal(await app.withLock("locks/skipping", () => "done"), "done");
+  await assert.rejects(connect(env, { nodes: [other], cluster }).get("missing"), { code: "OtherCluster" });
+  const expired = connect({ ...env, HOLDFAST_TOKEN: "expired" }, { cluster });
+  await assert.rejects(expired.withLock("locks/skipping", assert.ok), { code: "Unauthenticated" });
+});
+
+test("a lock of a kind that the token lacks fails with the node's message", async () => {
+  const token = await createToken("locking", "mail");
+  const app = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: token });
+  await assert.rejects(app.withLock("locks/mail", assert.ok), { code: "PermissionDenied", message: /kind/ });
+  assert.equal(await app.withLock("locks/mail", { kind: "mail" }, () => "done"), "done");
 });
 
 test("a node with a certificate from another CA is not trusted", async () => {

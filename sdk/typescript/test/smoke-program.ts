@@ -163,6 +163,10 @@ async function holdLocks(): Promise<void> {
       app.withLock("locks/smoke", { maxWaitMs: 0 }, () => assert.fail()),
       LockBusyError,
     );
+    await assert.rejects(
+      app.withLock("locks/smoke", () => assert.fail()),
+      /not reentrant/,
+    );
     return lock.fencingToken;
   });
   console.log(await app.withLock("locks/smoke", { maxWaitMs: 0 }, (lock) => lock.fencingToken > token));

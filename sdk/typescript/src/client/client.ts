@@ -30,6 +30,7 @@ import type { Hooks } from "./hooks.js";
 import { Limits } from "./limits.js";
 import { countJobs, type JobFilter, listJobs, type QueueStatus } from "./listing.js";
 import { type Lock, LockHandle, type LockOptions, lockRequest } from "./lock.js";
+import { checkNesting } from "./lock-nesting.js";
 import { listLocks, type LockFilter, type LockStatus, observeLocks } from "./lock-status.js";
 import { continueJob, type RestartOptions } from "./repair.js";
 import { Schedules } from "./schedules.js";
@@ -441,7 +442,8 @@ export class Client {
   /**
    * Waits for a distributed lock, runs a block, and releases the lock when that has ended. Waiters get the lock in the
    * order of their arrival, and outlast an outage. It also excludes the other calls of this process, and is not
-   * reentrant. Locks share their names with the IDs of jobs, so give them a prefix, such as `locks/`.
+   * reentrant: a block that would wait for itself forever gets a `TypeError`. Locks share their names with the IDs of
+   * jobs, so give them a prefix, such as `locks/`.
    *
    * If the lock is lost, its signal is aborted, and the call rejects with a `LockLostError` however the block ends.
    * In a job, take it inside a step: a handler that is suspended in the block may never end it.
@@ -460,8 +462,9 @@ export class Client {
       return new Promise(() => undefined);
     const request = lockRequest(name, options);
     const { connection } = this.transport;
+    await checkNesting(connection, request);
     options.signal?.throwIfAborted();
-    return new LockHandle(request, this.logger, options.signal).run(connection, block);
+    return new LockHandle(connection, request, this.logger, options.signal).run(block);
   }
 
   /** Yields the locks and slots that match, by name, with their holders and waiters. `held` omits the free ones. */

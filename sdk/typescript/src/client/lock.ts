@@ -13,6 +13,7 @@ import type { Connection } from "../transport/connection.js";
 import type { LockEvent, LockRequest } from "../transport/lock-channel.js";
 import { checkNames } from "../transport/registry.js";
 import { HoldfastError, LockBusyError, LockLostError } from "../values/errors.js";
+import { runHolding } from "./lock-nesting.js";
 import { lockThread } from "./lock-thread.js";
 
 export interface LockOptions extends CallOptions {
@@ -34,8 +35,8 @@ export interface LockOptions extends CallOptions {
   /** The kind under which a missing lock is created, for a token that is limited to some kinds. */
   kind?: string;
   /**
-   * Makes it a semaphore with up to 256 holders. Each holds one slot, which is a lock with its own fencing tokens. A
-   * semaphore does not exclude the plain lock of the same name.
+   * Makes it a semaphore with up to 256 holders. Each holds one slot, which is a lock with its own fencing tokens. No
+   * holder shares the name with more holders than its own call allows, and a call without slots allows one.
    */
   slots?: number;
   /** A missing lock is created as one that the cluster deletes once it has been free for 10 s. The default is true. */
@@ -90,6 +91,7 @@ export function lockRequest(name: string, options: LockOptions): LockRequest {
 
 /** @internal One call of `withLock`. It exists before the wait, so a grant that crosses an abort is released. */
 export class LockHandle {
+  readonly #connection: Connection;
   readonly #request: LockRequest;
   readonly #logger: Logger;
   readonly #controller: ReturnType<typeof follow>;
@@ -101,13 +103,15 @@ export class LockHandle {
   #renewalError: string | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(request: LockRequest, logger: Logger, signal: AbortSignal | undefined) {
+  constructor(connection: Connection, request: LockRequest, logger: Logger, signal: AbortSignal | undefined) {
+    this.#connection = connection;
     this.#request = request;
     this.#logger = logger;
     this.#controller = follow(signal ? [signal] : []);
   }
 
-  async run<T>(connection: Connection, block: (lock: Lock) => T | PromiseLike<T>): Promise<T> {
+  async run<T>(block: (lock: Lock) => T | PromiseLike<T>): Promise<T> {
+    const connection = this.#connection;
     const { signal } = this.#controller;
     const thread = lockThread();
     const trustCertificates = (certificates?: string[]) => certificates && thread.post({ type: "trust", certificates });
@@ -131,7 +135,8 @@ export class LockHandle {
     lock.check();
     lock.signal.throwIfAborted();
     try {
-      const result = await block(lock);
+      const hold = { connection: this.#connection, request: this.#request, over: () => this.#loss !== undefined };
+      const result = await runHolding(hold, () => block(lock));
       lock.check();
       return result;
     } catch (error) {
@@ -144,6 +149,9 @@ export class LockHandle {
 
   #receive(event: LockEvent): void {
     switch (event.type) {
+      case "cluster":
+        this.#connection.cluster ??= event.id;
+        break;
       case "granted": {
         const { name, slots } = this.#request;
         const slot = slots ? Number(event.id.slice(`${name}/slot-`.length)) : 0;

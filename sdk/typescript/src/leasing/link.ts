@@ -35,6 +35,7 @@ export class Link implements Logger {
 
   async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
     const response = await this.transport.send<T>(method, body, timeoutMs, signal);
+    if (this.#accepted.size === 0) this.post({ type: "cluster", id: this.transport.connection.cluster });
     this.#accepted.add(method);
     return response;
   }

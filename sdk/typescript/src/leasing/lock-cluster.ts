@@ -2,8 +2,10 @@ import type { Logger } from "../runtime/logger.js";
 import { bootClock } from "../runtime/time.js";
 import type { Connection } from "../transport/connection.js";
 import { isTransient, requestTimeoutMs, Transport } from "../transport/transport.js";
-import { HoldfastError } from "../values/errors.js";
+import type { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
+import type * as wire from "../values/wire.js";
+import { Semaphore } from "./semaphore.js";
 
 /** A client session, which one wait uses at a time. Closing it settles the calls that may be in flight. */
 export interface Session {
@@ -14,54 +16,55 @@ export interface Session {
 
 /** The cluster ends a session after 15 minutes without a write, and waiting writes nothing. */
 export const maxSessionIdleMs = 600_000;
-const maxPooledSessions = 16;
+const maxPooledSessions = 64;
 const probeTimeoutMs = 1000;
 const releaseTimeoutMs = 5000;
-/** Further leases are left to expire. */
-const maxPendingReleases = 1024;
+const progressCheckMs = 250;
 
-/** What the locks with the same connection options share. It stays with the cluster that has responded first. */
+/** What the locks with the same connection options share. */
 export class LockCluster {
   /** That of the latest lock. */
   logger: Logger;
-  /** Counts the times that another cluster has taken the place of this one, as after a restore. */
-  replacements = 0;
-  readonly #connection: Connection;
+  readonly transport: Transport;
+  /** Admits the first waiters of each lock. */
+  readonly activeWaiters = new Map<string, Semaphore>();
+  // Each call takes a connection. The limits are separate, so that no kind of call waits for another.
+  readonly longPolls = new Semaphore(256);
+  readonly shortCalls = new Semaphore(64);
+  readonly #renewals = new Semaphore(128);
+  readonly #releases = new Semaphore(64);
   readonly #sessions: Session[] = [];
-  #transport: Transport;
-  #pendingReleases = 0;
-  #lastRelease: Promise<unknown> = Promise.resolve();
+  #lastReleaseBegunAt = 0;
+  #survey: Promise<string[]> | undefined;
 
   constructor(connection: Connection, logger: Logger) {
     this.logger = logger;
-    this.#connection = connection;
-    this.#transport = this.#connect({});
+    this.transport = new Transport({ ...connection }, { warn: (message, fields) => this.logger.warn(message, fields) });
   }
 
-  #connect(changes: Partial<Connection>): Transport {
-    const warn: Logger["warn"] = (message, fields) => this.logger.warn(message, fields);
-    return new Transport({ ...this.#connection, ...changes }, { warn });
+  get id(): string | undefined {
+    return this.transport.connection.cluster;
   }
 
-  async send<T>(method: string, body: object, signal?: AbortSignal, timeoutMs = requestTimeoutMs): Promise<T> {
-    const transport = this.#transport;
-    try {
-      const response = await transport.send<T>(method, body, timeoutMs, signal);
-      transport.connection.cluster ??= transport.positions.cluster;
-      return response;
-    } catch (cause) {
-      // A cluster that has come back empty does not know the token.
-      const suspect = cause instanceof HoldfastError && ["OtherCluster", "Unauthenticated"].includes(cause.code);
-      if (!suspect || !(await this.#reconnect(transport, cause))) throw cause;
-      throw new HoldfastError("NoLeader", cause.message, { definite: true });
-    }
+  send<T>(method: string, body: object, signal?: AbortSignal, timeoutMs = requestTimeoutMs): Promise<T> {
+    return this.transport.send<T>(method, body, timeoutMs, signal);
   }
 
-  /** Finds out which addresses lead to another cluster, and reports whether the call may succeed elsewhere. */
-  async #reconnect(failed: Transport, error: HoldfastError): Promise<boolean> {
-    const { nodes, cluster } = failed.connection;
+  /** Returns when the renewal was sent. */
+  renew(lease: wire.ProcessLease, ttlMs: number, signal: AbortSignal): Promise<number> {
+    return this.#renewals.run(async () => {
+      const sentAt = bootClock();
+      await this.send("RenewProcessLease", { lease, ttl_ms: ttlMs }, signal, renewalTimeoutMs(ttlMs));
+      return sentAt;
+    }, signal);
+  }
+
+  /** Reports whether an address reaches another cluster, and none reaches this one. */
+  async seemsReplaced(): Promise<boolean> {
+    const { connection, foreignNodes } = this.transport;
+    if (foreignNodes.size === 0) return false;
     const probe = async (node: string) => {
-      const transport = this.#connect({ nodes: [node], cluster });
+      const transport = new Transport({ ...connection, nodes: [node] }, this.logger);
       try {
         await transport.send("DurabilityTier", {}, probeTimeoutMs);
         return "OK";
@@ -71,19 +74,9 @@ export class LockCluster {
         transport.close();
       }
     };
-    const codes = await Promise.all(nodes.map(probe));
-    if (failed !== this.#transport) return true;
-    if (error.code !== "OtherCluster" && !codes.includes("OtherCluster")) return false;
-    const own = codes.indexOf("OK");
-    if (own >= 0) {
-      this.#transport = this.#connect({ nodes: [...nodes.slice(own), ...nodes.slice(0, own)], cluster });
-      return true;
-    }
-    this.replacements++;
-    this.#sessions.length = 0;
-    this.#transport = this.#connect({});
-    // The application may have named the only cluster that it accepts.
-    return this.#connection.cluster === undefined;
+    this.#survey ??= Promise.all(connection.nodes.map(probe)).finally(() => (this.#survey = undefined));
+    const codes = await this.#survey;
+    return codes.includes("OtherCluster") && !codes.includes("OK");
   }
 
   async borrowSession(signal: AbortSignal): Promise<Session> {
@@ -95,34 +88,42 @@ export class LockCluster {
 
   returnSession(session: Session): void {
     if (this.#sessions.length < maxPooledSessions) this.#sessions.push(session);
-    else this.send("CloseSession", { session_id: session.id }).catch(() => undefined);
+    else this.shortCalls.run(() => this.send("CloseSession", { session_id: session.id })).catch(() => undefined);
   }
 
   /**
-   * Tries a release for a few seconds, and then keeps repeating it in the background. No lease expires during an
-   * outage, so a dropped release would keep the lock from everyone for up to a TTL afterwards.
+   * Repeats a release until it succeeds, but returns once it has made no progress for a few seconds. No lease expires
+   * during an outage, so a dropped release would keep the lock from everyone for up to a TTL afterwards.
    */
-  async release(lock: string, logger: Logger, send: (signal?: AbortSignal) => Promise<unknown>): Promise<void> {
-    let lastError: HoldfastError | undefined;
+  async release(lock: string, logger: Logger, send: () => Promise<unknown>): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<undefined>();
+    const warn = (next: string, error: unknown) =>
+      logger.warn(`failed to release lock; ${next}`, { lock, error: describe(error) });
+    let lastError: unknown = "the cluster has not responded";
+    let begunAt: number | undefined;
+    // The caller may be about to exit, so it waits for its turn as long as the releases ahead succeed.
+    const timer = setInterval(() => {
+      if (performance.now() < (begunAt ?? this.#lastReleaseBegunAt) + releaseTimeoutMs) return;
+      warn("will retry", lastError);
+      resolve(undefined);
+    }, progressCheckMs);
     const persists = (_: number, error: HoldfastError) => {
       lastError = error;
       return isTransient(error);
     };
-    const repeat = (signal?: AbortSignal) => this.#transport.retry({ signal, persists }, () => send(signal));
-    const timeout = AbortSignal.timeout(releaseTimeoutMs);
-    try {
-      await repeat(timeout);
-    } catch (error) {
-      const retries = timeout.aborted && this.#pendingReleases < maxPendingReleases;
-      logger.warn(`failed to release lock; ${retries ? "will retry" : "leaving its lease to expire"}`, {
-        lock,
-        error: describe(lastError ?? error),
-      });
-      if (!retries) return;
-      this.#pendingReleases++;
-      // One at a time, so that many locks cost an unavailable cluster no more than one.
-      const done = () => this.#pendingReleases--;
-      this.#lastRelease = this.#lastRelease.then(() => repeat()).then(done, done);
-    }
+    void this.#releases
+      .run(() => {
+        begunAt = this.#lastReleaseBegunAt = performance.now();
+        return this.transport.retry({ signal: undefined, persists }, send);
+      })
+      .catch((error: unknown) => warn("leaving its lease to expire", error))
+      .finally(() => resolve(undefined));
+    await promise;
+    clearInterval(timer);
   }
+}
+
+/** A request that hangs must leave time for one at another node. */
+export function renewalTimeoutMs(ttlMs: number): number {
+  return Math.min(Math.ceil(ttlMs / 4), requestTimeoutMs);
 }

@@ -7,10 +7,9 @@ import { bootClock, bootClockStepMs, clockCheckMs, retryDelay, Trust } from "../
 import { trustCertificates } from "../transport/certificates.js";
 import type { Connection } from "../transport/connection.js";
 import type { Acquire, LockEvent, ToLockThread } from "../transport/lock-channel.js";
-import { requestTimeoutMs } from "../transport/transport.js";
 import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
-import { LockCluster, maxSessionIdleMs } from "./lock-cluster.js";
+import { LockCluster, maxSessionIdleMs, renewalTimeoutMs } from "./lock-cluster.js";
 import { complete, type Grant, LockWaiter } from "./lock-waiter.js";
 
 type Post = (event: LockEvent) => void;
@@ -26,9 +25,10 @@ parentPort?.on("message", (message: ToLockThread) => {
 
 /** An application may create a client for each request, and replace its token at any time. */
 function clusterOf(connection: Connection, logger: Logger): LockCluster {
-  const key = JSON.stringify(connection);
+  const key = JSON.stringify({ ...connection, cluster: undefined });
   const known = clusters.get(key);
-  const cluster = known?.cluster ?? new LockCluster(connection, logger);
+  const fits = connection.cluster ? connection.cluster === known?.cluster.id : !known?.cluster.transport.replaced;
+  const cluster = known && fits ? known.cluster : new LockCluster(connection, logger);
   cluster.logger = logger;
   clearTimeout(known?.eviction);
   clusters.set(key, { cluster, eviction: setTimeout(() => clusters.delete(key), maxSessionIdleMs) });
@@ -36,7 +36,8 @@ function clusterOf(connection: Connection, logger: Logger): LockCluster {
 }
 
 /** Only the caller's `end` starts the release, so the lock outlasts its block, and no grant is left behind. */
-async function serve({ key, connection, request, trust }: Acquire): Promise<void> {
+async function serve(acquire: Acquire): Promise<void> {
+  const { key, connection, request, trust } = acquire;
   const post: Post = (event) => parentPort?.postMessage({ ...event, key });
   const logger: Logger = { warn: (message, fields) => post({ type: "warn", message, fields }) };
   const end = new AbortController();
@@ -45,17 +46,24 @@ async function serve({ key, connection, request, trust }: Acquire): Promise<void
   let release: (() => Promise<void>) | undefined;
   try {
     const cluster = clusterOf(connection, logger);
-    const waiter = new LockWaiter(cluster, request, logger, end.signal);
+    const responded = () => {
+      if (connection.cluster) return;
+      connection.cluster = cluster.id;
+      post({ type: "cluster", id: cluster.id });
+    };
+    const waiter = new LockWaiter(cluster, request, logger, end.signal, responded);
     release = () => waiter.abandon();
     const outcome = await waiter.wait();
     if ("lease" in outcome) {
-      release = () => cluster.release(request.name, logger, (signal) => complete(cluster, outcome.lease, signal));
+      release = () => cluster.release(request.name, logger, () => complete(cluster, outcome.lease));
       await hold(cluster, outcome, request.ttlMs, new Trust(trust), post, end.signal);
     } else {
       post({ type: "busy", holder: outcome.holder?.owner.owner_id });
     }
   } catch (error) {
     const known = error instanceof HoldfastError ? error : undefined;
+    // A new client is not bound to the cluster that an earlier client has found at these addresses.
+    if (known?.code === "OtherCluster" && !connection.cluster) return serve(acquire);
     post({ type: "failed", code: known?.code, message: describe(error), definite: known?.definite ?? false });
   }
   await ended;
@@ -74,9 +82,6 @@ async function hold(
   end: AbortSignal,
 ): Promise<void> {
   const { lease } = grant;
-  const { replacements } = cluster;
-  // A request that hangs must leave time for one at another node.
-  const timeoutMs = Math.min(Math.ceil(ttlMs / 4), requestTimeoutMs);
   const extend = (sentAt: number) => trust.extend(sentAt - bootClockStepMs, ttlMs);
   const pause = (ms: number) => sleep(ms, undefined, { signal: end }).catch(() => undefined);
   const lose = (reason: string) => {
@@ -86,22 +91,18 @@ async function hold(
   extend(grant.sentAt);
   post({ type: "granted", id: lease.process_id, fencingToken: lease.fencing_token });
   for (let dueAt = grant.sentAt + ttlMs / 3, failures = 0; trust.valid && !end.aborted;) {
-    if (cluster.replacements !== replacements) {
-      lose("another cluster has replaced the one that granted it");
-      return;
-    }
     const now = bootClock();
     if (now < dueAt) {
       await pause(Math.min(dueAt - now, clockCheckMs));
       continue;
     }
     try {
-      await cluster.send("RenewProcessLease", { lease, ttl_ms: ttlMs }, end, timeoutMs);
+      const sentAt = await cluster.renew(lease, ttlMs, end);
       // A loss is final, because the caller may have seen it.
-      if (trust.leftMs > 0) extend(now);
+      if (trust.leftMs > 0) extend(sentAt);
       if (failures > 0) post({ type: "renewal", error: undefined });
       failures = 0;
-      dueAt = now + ttlMs / 3;
+      dueAt = sentAt + ttlMs / 3;
     } catch (error) {
       const known = error instanceof HoldfastError ? error : undefined;
       if (known?.code === "LeaseExpired" || known?.code === "Fenced") {
@@ -109,7 +110,11 @@ async function hold(
         return;
       }
       post({ type: "renewal", error: describe(error) });
-      await pause(Math.min(retryDelay(failures++, known?.retryAfterMs), timeoutMs));
+      if (known && (await cluster.seemsReplaced())) {
+        lose("another cluster has replaced the one that granted it");
+        return;
+      }
+      await pause(Math.min(retryDelay(failures++, known?.retryAfterMs), renewalTimeoutMs(ttlMs)));
     }
   }
 }

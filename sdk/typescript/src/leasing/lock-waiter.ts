@@ -10,12 +10,15 @@ import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
 import { type LockCluster, maxSessionIdleMs, type Session } from "./lock-cluster.js";
+import { Semaphore } from "./semaphore.js";
 
 const maxCallWaitMs = 2000;
 /** How often a waiter that reclaims checks the holder. */
 const holderCheckMs = 250;
 /** How long after the limit of the wait a failed call is repeated. It covers an election. */
 const limitGraceMs = 2000;
+/** How many waiters of one lock keep calling, plus one for each slot. The others get a place, and then pause. */
+const maxActiveWaiters = 16;
 
 /** The lease is trusted from `sentAt`. */
 export interface Grant {
@@ -28,12 +31,14 @@ export class LockWaiter {
   readonly #request: LockRequest;
   readonly #logger: Logger;
   readonly #signal: AbortSignal;
+  readonly #responded: () => void;
   readonly #owner: wire.ProcessLease["owner"];
   /** The lock, or its slots. */
   readonly #ids: string[];
   readonly #deadline: number;
   #session: Session | undefined;
   #place = 0;
+  #active = false;
   /** The owner may hold a lease that `wait` has not returned, or may get one from a call in flight. */
   #maybeGranted = false;
   /** The leases of the slots at the last check, by their fencing tokens. */
@@ -41,12 +46,13 @@ export class LockWaiter {
   /** The fencing tokens of the leases that the cluster has not let this waiter reclaim. */
   readonly #denied = new Set<number>();
 
-  constructor(cluster: LockCluster, request: LockRequest, logger: Logger, signal: AbortSignal) {
+  constructor(cluster: LockCluster, request: LockRequest, logger: Logger, signal: AbortSignal, responded: () => void) {
     const { name, owner, slots, reclaim, maxWaitMs } = request;
     this.#cluster = cluster;
     this.#request = request;
     this.#logger = logger;
     this.#signal = signal;
+    this.#responded = responded;
     this.#owner = { owner_id: owner, incarnation_id: randomUUID(), liveness: reclaim ? ownLiveness() : undefined };
     this.#ids = slots ? Array.from({ length: slots }, (_, slot) => `${name}/slot-${slot}`) : [name];
     this.#deadline = performance.now() + maxWaitMs;
@@ -58,31 +64,46 @@ export class LockWaiter {
 
   /** Returns the grant, or the last outcome once the limit has passed. Without a grant, call `abandon`. */
   async wait(): Promise<Grant | wire.LockOutcome> {
-    const { name, ttlMs } = this.#request;
+    const { name, slots = 0, reclaim } = this.#request;
+    const byLock = this.#cluster.activeWaiters;
+    const key = JSON.stringify([name, slots, reclaim]);
+    const activeWaiters = byLock.get(key) ?? new Semaphore(maxActiveWaiters + slots);
+    byLock.set(key, activeWaiters);
+    this.#active = activeWaiters.tryAcquire();
+    try {
+      return await this.#callUntilGranted(activeWaiters);
+    } finally {
+      if (this.#active) activeWaiters.release();
+      if (byLock.get(key)?.idle) byLock.delete(key);
+    }
+  }
+
+  async #callUntilGranted(activeWaiters: Semaphore): Promise<Grant | wire.LockOutcome> {
+    const { longPolls, shortCalls } = this.#cluster;
     for (let failures = 0; ;) {
       let delayMs: number;
       try {
-        const { outcome, sentAt, last } = await this.#acquire();
-        if (outcome.acquired) {
-          // The next call returns the same lease with a full TTL, unless it has expired.
-          const late = bootClock() - sentAt > ttlMs / 2;
-          if (late)
-            throw new HoldfastError("LeaseExpired", "the grant arrived too late to be trusted", { definite: true });
-          this.#maybeGranted = false;
-          this.#returnSession();
-          return { lease: outcome.acquired, sentAt };
-        }
+        const mayWait = this.#active && !longPolls.full;
+        const calls = mayWait ? longPolls : shortCalls;
+        const { outcome, sentAt, last } = await calls.run(() => this.#acquire(mayWait), this.#signal);
+        if (outcome.acquired) return await this.#accept(outcome.acquired, sentAt);
         failures = 0;
+        const { holder } = outcome;
         // The next call returns the reclaimed lease, and gives up the place.
-        if (await this.#reclaim(outcome.holder)) continue;
+        if (this.#owner.liveness && (await shortCalls.run(() => this.#reclaim(holder), this.#signal))) continue;
         if (last && this.#leftMs <= 0) return outcome;
+        if (!this.#active) {
+          this.#returnSession();
+          this.#active = await activeWaiters.acquire(this.#signal, Math.max(0, this.#leftMs));
+          continue;
+        }
         delayMs = Math.min(outcome.retry_after_ms, Math.max(0, this.#leftMs));
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
         if (!isTemporary(error) || this.#leftMs + limitGraceMs <= 0) throw error;
         if (failures === 0 && error.code !== "SessionExpired") {
           // A wrong address or certificate also looks like an outage.
-          this.#logger.warn("failed to acquire lock; will retry", { lock: name, error: describe(error) });
+          this.#logger.warn("failed to acquire lock; will retry", { lock: this.#request.name, error: describe(error) });
         }
         delayMs = retryDelay(failures++, error.retryAfterMs);
       }
@@ -90,17 +111,29 @@ export class LockWaiter {
     }
   }
 
-  async #acquire(): Promise<{ outcome: wire.LockOutcome; sentAt: number; last: boolean }> {
+  /** If the renewal of a late grant fails, the next call returns the same lease, unless that has expired. */
+  async #accept(lease: wire.ProcessLease, sentAt: number): Promise<Grant> {
+    const { ttlMs } = this.#request;
+    if (bootClock() >= sentAt + ttlMs / 3) sentAt = await this.#cluster.renew(lease, ttlMs, this.#signal);
+    this.#maybeGranted = false;
+    this.#returnSession();
+    return { lease, sentAt };
+  }
+
+  async #acquire(mayWait: boolean): Promise<{ outcome: wire.LockOutcome; sentAt: number; last: boolean }> {
     const { name, ttlMs, kind, slots, temporary } = this.#request;
     const session = await this.#freshSession();
-    const longestMs = Math.min(Math.floor(ttlMs / 3), this.#owner.liveness ? holderCheckMs : maxCallWaitMs);
+    let longestMs = Math.min(Math.floor(ttlMs / 3), this.#owner.liveness ? holderCheckMs : maxCallWaitMs);
+    // A call that neither waits nor keeps its place would count as polling, for which the queue leaves gaps.
+    if (!mayWait) longestMs = this.#active ? 0 : 1;
     const leftMs = Math.max(0, this.#leftMs);
     const last = leftMs <= longestMs;
     const waitMs = Math.min(leftMs, longestMs);
     const lock = { name, register: true, kind, slots, temporary };
-    const request = { ...lock, wait_ms: waitMs, place: this.#place, keep_place: !last };
+    const request = { ...lock, wait_ms: waitMs, place: this.#place, keep_place: this.#active && !last };
     const sentAt = bootClock();
     const outcome = await this.#claim<wire.LockOutcome>("AcquireLock", request, session, waitMs);
+    this.#responded();
     this.#place = outcome.place;
     if (outcome.acquired) {
       this.#maybeGranted = true;
@@ -165,39 +198,39 @@ export class LockWaiter {
     return [...leases.values()];
   }
 
-  #readLease(id: string, signal: AbortSignal | undefined): Promise<wire.ProcessLease | null> {
+  #readLease(id: string, signal?: AbortSignal): Promise<wire.ProcessLease | null> {
     return this.#cluster.send("GetProcessLease", { process_id: id }, signal);
   }
 
+  /** A session whose calls are in doubt stays with the waiter, which may have to close it. */
   #returnSession(): void {
+    if (this.#maybeGranted) return;
     if (this.#session) this.#cluster.returnSession(this.#session);
     this.#session = undefined;
   }
 
-  async #closeSession(signal: AbortSignal | undefined): Promise<void> {
+  async #closeSession(signal?: AbortSignal): Promise<void> {
     if (this.#session) await this.#cluster.send("CloseSession", { session_id: this.#session.id }, signal);
     this.#session = undefined;
   }
 
   /** Settles the calls that may be in flight, and releases what they were granted. */
   async abandon(): Promise<void> {
-    if (!this.#maybeGranted) {
-      this.#returnSession();
-      return;
-    }
-    await this.#cluster.release(this.#request.name, this.#logger, async (signal) => {
-      await this.#closeSession(signal);
+    this.#returnSession();
+    if (!this.#maybeGranted) return;
+    await this.#cluster.release(this.#request.name, this.#logger, async () => {
+      await this.#closeSession();
       for (const id of this.#ids) {
-        const lease = await this.#readLease(id, signal);
-        if (lease?.owner.incarnation_id === this.#owner.incarnation_id) await complete(this.#cluster, lease, signal);
+        const lease = await this.#readLease(id);
+        if (lease?.owner.incarnation_id === this.#owner.incarnation_id) await complete(this.#cluster, lease);
       }
     });
   }
 }
 
-export function complete(cluster: LockCluster, lease: wire.ProcessLease, signal?: AbortSignal): Promise<unknown> {
+export function complete(cluster: LockCluster, lease: wire.ProcessLease): Promise<unknown> {
   const { process_id, lease_token } = lease;
-  return cluster.send("CompleteProcessLease", { completion: { process_id, lease_token } }, signal);
+  return cluster.send("CompleteProcessLease", { completion: { process_id, lease_token } });
 }
 
 /** A full state does not pass by itself. */

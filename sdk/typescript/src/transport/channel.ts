@@ -67,6 +67,7 @@ export type FromThread =
   | { type: "gone"; key: number; status: wire.Status }
   | { type: "evict"; key: number }
   | { type: "warn"; message: string; fields: Record<string, unknown> }
+  | { type: "cluster"; id: string | undefined }
   | { type: "fatal"; code: string; message: string }
   | { type: "drained" };
 

@@ -16,7 +16,7 @@ export interface ConnectionOptions {
   token?: string;
   /** A file with the token, which takes precedence. The default is `HOLDFAST_TOKEN_FILE`. */
   tokenFile?: string;
-  /** Nodes of any other cluster reject the calls. The default is `HOLDFAST_CLUSTER`. */
+  /** Nodes of any other cluster reject the calls. The default is `HOLDFAST_CLUSTER`, or else the first to respond. */
   cluster?: string;
   /** How long a call keeps trying while the cluster is unavailable. The default is 30 seconds. */
   retryForMs?: number;
@@ -24,7 +24,7 @@ export interface ConnectionOptions {
   env?: Record<string, string | undefined>;
 }
 
-/** Resolved options. They are plain data, so that the worker thread can get a copy. */
+/** Resolved options. They are plain data, so that a thread can get a copy. The first response sets `cluster`. */
 export type Connection = Omit<ConnectionOptions, "env"> & {
   nodes: string[];
   retryForMs: number;

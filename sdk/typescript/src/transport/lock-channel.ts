@@ -20,6 +20,8 @@ export type Acquire = { type: "acquire"; key: number; connection: Connection; re
 export type ToLockThread = Acquire | { type: "end"; key: number } | { type: "trust"; certificates: string[] };
 
 export type LockEvent =
+  // The cluster that has responded to the wait, with which the caller's client must stay.
+  | { type: "cluster"; id: string | undefined }
   | { type: "granted"; id: string; fencingToken: number }
   | { type: "busy"; holder: string | undefined }
   | { type: "failed"; code: string | undefined; message: string; definite: boolean }

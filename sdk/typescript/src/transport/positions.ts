@@ -6,19 +6,12 @@ const maxPositions = 8;
 
 /** What a worker has seen of its cluster. A cluster that has lost those writes gives it no jobs. */
 export class Positions {
-  #cluster = "";
   #fencingToken = 0;
   /** The latest revision for each history ID, oldest first. */
   readonly #revisions = new Map<Integer, Integer>();
 
-  /** The ID of the first cluster that has responded. */
-  get cluster(): string | undefined {
-    return this.#cluster || undefined;
-  }
-
   observe(answer: AnswerInfo): void {
-    this.#cluster ||= answer.cluster_id;
-    if (answer.cluster_id !== this.#cluster || answer.revision <= (this.#revisions.get(answer.word) ?? 0)) return;
+    if (answer.revision <= (this.#revisions.get(answer.word) ?? 0)) return;
     this.#revisions.set(answer.word, answer.revision);
     const [oldest] = this.#revisions.keys();
     if (oldest !== undefined && this.#revisions.size > maxPositions) this.#revisions.delete(oldest);
@@ -29,9 +22,8 @@ export class Positions {
   }
 
   headers(): Record<string, string> {
-    if (!this.#cluster || this.#revisions.size === 0) return {};
+    if (this.#revisions.size === 0) return {};
     return {
-      "holdfast-cluster": this.#cluster,
       "holdfast-position": [...this.#revisions].map(([word, revision]) => `${revision}.${word}`).join(","),
       "holdfast-fencing-token": String(this.#fencingToken),
     };

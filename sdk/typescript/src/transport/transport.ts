@@ -22,14 +22,14 @@ const transientCodes = new Set(["NotLeader", "NoLeader", "Overloaded", "OutcomeU
 /** What a call can handle in its response. */
 const accepted: Partial<Record<string, string>> = {
   PollJobs: "derived-keys, cached-journals",
-  ListProcesses: "view, large-values",
-  SearchProcesses: "view, large-values",
+  ListProcesses: "view, large-values, without-locks",
+  SearchProcesses: "view, large-values, without-locks",
   // Without a view, the leader would take the caller for one that polls a lock.
   GetProcessLease: "view",
-  GetProcess: "large-values",
-  RegisterProcess: "large-values",
-  UpdateProcess: "large-values",
-  ContinueProcess: "large-values",
+  GetProcess: "large-values, without-locks",
+  UpdateProcess: "large-values, without-locks",
+  ContinueProcess: "large-values, without-locks",
+  RaiseBudget: "without-locks",
 };
 
 export function isTransient(error: HoldfastError): boolean {
@@ -48,6 +48,8 @@ export const requestGuard: { blocks?: (what?: string, advice?: string) => boolea
 export class Transport {
   readonly connection: Connection;
   readonly positions = new Positions();
+  /** The addresses that have reached another cluster since the last successful response. */
+  readonly foreignNodes = new Set<number>();
   readonly #token: Source<string> | undefined;
   readonly #tls: Source<SecureContext> | undefined;
   readonly #failover: Failover;
@@ -57,6 +59,11 @@ export class Transport {
     this.#failover = new Failover(connection, (route, dial, signal) => this.#probe(route, dial, signal));
     this.#token = tokenSource(connection, logger);
     this.#tls = tlsSource(connection, logger);
+  }
+
+  /** Every address leads to another cluster, as after a restore. */
+  get replaced(): boolean {
+    return this.foreignNodes.size === this.connection.nodes.length;
   }
 
   /** Makes a call that is safe to repeat, and tries other nodes while the error is transient. */
@@ -126,9 +133,10 @@ export class Transport {
       if (reply.status !== 200) {
         // A proxy may close the connection before its error page is complete.
         const text = await reply.body().then(String, () => "");
-        throw nodeError(text) ?? proxyError(url.replace(/\?.*/, ""), body, reply.status ?? 0, text);
+        const error = nodeError(text) ?? proxyError(url.replace(/\?.*/, ""), body, reply.status ?? 0, text);
+        throw await this.#checkCluster(error, { node, pool }, controller.signal);
       }
-      if (reply.answer) this.positions.observe(reply.answer);
+      if (reply.answer) this.#observe(reply.answer);
       const bytes = await reply.body().catch((error: unknown) => {
         // The reader of a value has to count the responses that were cut short.
         if (body || controller.signal.aborted) throw error;
@@ -153,7 +161,7 @@ export class Transport {
         const message = "the call began with a token that has since been replaced: retry it";
         throw new HoldfastError("NoLeader", message, { definite: error.definite, cause });
       }
-      if (rerouted || !isTransient(error)) throw error;
+      if (rerouted || !(isTransient(error) || error.code === "OtherCluster")) throw error;
       failover.failed(node);
       // Handshakes would add to an overload, but another node may reach the value store.
       if (error.code !== "Overloaded" || typeof body !== "string") pool.reconnect();
@@ -163,6 +171,26 @@ export class Transport {
       cancelTimeout();
       signal?.removeEventListener("abort", giveUp);
     }
+  }
+
+  #observe(answer: wire.AnswerInfo): void {
+    this.connection.cluster ||= answer.cluster_id || undefined;
+    if (answer.cluster_id !== this.connection.cluster) return;
+    this.foreignNodes.clear();
+    this.positions.observe(answer);
+  }
+
+  /** Returns the error for a rejected request. That of another cluster is transient while an address is left to try. */
+  async #checkCluster(error: HoldfastError, route: Route, signal: AbortSignal): Promise<HoldfastError> {
+    let mismatch: HoldfastError | undefined = error;
+    // Another cluster does not know the token, and names itself only to a probe.
+    if (error.code === "Unauthenticated" && this.connection.cluster) {
+      const body = this.#probe(route, {}, signal).then((reply) => reply.body());
+      mismatch = nodeError(await body.then(String, () => ""));
+    }
+    if (mismatch?.code !== "OtherCluster") return error;
+    this.foreignNodes.add(route.node);
+    return this.replaced ? mismatch : new HoldfastError("NoLeader", mismatch.message, { definite: true });
   }
 
   /** Closes the current route's connections once they are idle. */

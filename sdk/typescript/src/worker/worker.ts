@@ -291,6 +291,9 @@ export class Worker {
       case "warn":
         this.#logger.warn(message.message, message.fields);
         break;
+      case "cluster":
+        this.#transport.connection.cluster ??= message.id;
+        break;
       case "fatal":
         this.#failure ??= new HoldfastError(message.code, message.message, { definite: true });
         this.#drain();
