@@ -118,6 +118,7 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 	s.submit(t, kind, longID+"2", work.Label("a", strings.Repeat("b", 60)))
 	s.fail(t, longID+"2", work.FailurePanic, strings.Repeat("long", 100))
 	s.submit(t, kind, "wide")
+	s.holdLock(t, "locks/"+kind, kind)
 	check(t, work.SetSchedule(t.Context(), s, work.ScheduleSpec{Name: kind, Times: "0 3 1 7 *", Kind: kind}))
 	b.open("")
 	b.await("light colours can be read", contrast)
@@ -130,7 +131,7 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 	for name, address := range map[string]string{
 		"overview": "", "list": "processes?status=any&time=ended&kind=" + kind, "process": "process?id=" + longID + "2", "activity": "activity?kind=" + kind,
 		"inbox": "inbox", "failures": "failures", "workers": "workers", "schedules": "schedules", "limits": "limits?prefix=", "repairs": "bulks", "nodes": "nodes",
-		"locks": "locks",
+		"locks": "locks", "lock": "lock?name=locks/" + kind,
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := b.in(t)

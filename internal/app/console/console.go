@@ -22,7 +22,7 @@ const Prefix = "/ui/"
 var files embed.FS
 
 // pages has the names of the pages in ui/main.js.
-var pages = []string{"", "inbox", "processes", "process", "failures", "activity", "workers", "schedules", "limits", "locks", "bulks", "nodes"}
+var pages = []string{"", "inbox", "processes", "process", "failures", "activity", "workers", "schedules", "limits", "locks", "lock", "bulks", "nodes"}
 
 // policy is the Content Security Policy. The console may load only its own files and call only its
 // own node, and user-supplied text can never be interpreted as HTML or script.

@@ -8,16 +8,17 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -38,10 +39,13 @@ func TestLocks(t *testing.T) {
 		name string
 		run  func(*testing.T, *site, *browser)
 	}{
-		{"a lock is no job", testLockIsNoJob},
+		{"no page about jobs has a lock", testJobPagesOmitLocks},
+		{"a lock has its own page", testLockPage},
 		{"a lock is taken from its holder", testLockEviction},
 		{"filter and pages", testLockPages},
-		{"a handover is shown in its order", testLockHandover},
+		{"a handover is shown in its order", testHandover},
+		{"names are shown in full", testLockNames},
+		{"a lock that is gone or finished", testLockGone},
 		{"a lease is read with a view", testLeaseReadsAskForViews},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -64,8 +68,9 @@ func (s *site) holdLock(t *testing.T, name, owner string) {
 // expireLock leaves a free lock whose record has a failed attempt.
 func (s *site) expireLock(t *testing.T, name string) {
 	t.Helper()
-	check(t, locks.Register(t.Context(), s, name, ""))
-	_, err := s.ClaimProcessLease(t.Context(), name, registry.LeaseOwnerIdentity{OwnerID: "crashed", IncarnationID: "1"}, 1)
+	_, err := s.RegisterProcess(t.Context(), rules.MarkedLockRegistration(name, ""))
+	check(t, err)
+	_, err = s.ClaimProcessLease(t.Context(), name, registry.LeaseOwnerIdentity{OwnerID: "crashed", IncarnationID: "1"}, 1)
 	check(t, err)
 	nodetest.Eventually(t, "the lease has expired", func() error {
 		record, err := s.GetProcess(t.Context(), name)
@@ -89,30 +94,103 @@ func (b *browser) showsNoJob() {
 	b.await("no mark is red", `!document.querySelector('main .failing')`)
 }
 
-func testLockIsNoJob(t *testing.T, s *site, b *browser) {
-	b.open("processes?status=any")
-	b.offers(".processes td.state", "Held,Free")
-	b.offers(".processes td.told", "lock held by host-a,free lock")
-	b.showsNoJob()
+func testJobPagesOmitLocks(t *testing.T, s *site, b *browser) {
+	_, err := s.AcquireLock(t.Context(), registry.LockRequest{Name: "locks/gpus", Owner: client.LocalOwner("host-a"), TTLMs: 3_600_000, Register: true, Slots: 1, Kind: "email"})
+	check(t, err)
+	b.open("")
+	b.see("Nothing needs attention.", "All queues are empty.")
+	addresses := evaluate[[]string](b, `[...document.querySelectorAll('header nav a')].map((a) => a.getAttribute('href'))`)
+	if !slices.Contains(addresses, "failures") {
+		t.Fatalf("the pages are %q", addresses)
+	}
+	addresses = append(addresses, "processes?status=any", "processes?look=1", "processes?kind=external", "processes?code=lease_expired")
+	for _, address := range addresses {
+		if address == "locks" {
+			continue
+		}
+		b.open(address)
+		text := evaluate[string](b, `document.querySelector('main').innerText`)
+		for _, word := range []string{"locks/", "email", "request failed"} {
+			if strings.Contains(text, word) {
+				t.Errorf("the page %q says %q:\n%s", address, word, text)
+			}
+		}
+	}
 
+	s.submit(t, "external", "job-of-that-kind")
+	s.next(t, "external")
+	b.open("")
+	b.offers(".work td[data-name]", "1,0,0,0")
+	b.open("processes?status=any")
+	b.offers(".processes tbody th b", "job-of-that-kind")
+}
+
+func testLockPage(_ *testing.T, _ *site, b *browser) {
 	b.open("process?id=locks/free")
-	b.see("Free lock", "crashed lost the lease")
+	b.see("Free", "crashed\n\nLost the lease after under 1 s: it expired")
+	b.await("the address is that of the lock", `location.href.endsWith('/ui/lock?name=locks%2Ffree')`)
+	b.offers("header [aria-current]", "Locks")
 	b.offers(".actions button", "")
 	b.showsNoJob()
 
-	b.open("process?id=locks/held")
-	b.see("Lock held by host-a for", "Fencing token", "Waiters\nnone")
+	b.open("locks")
+	b.click("locks/held")
+	b.focused("h1", "locks/held")
+	b.see("Held by host-a for", "Fencing token", "Waiters\n\nNone.")
 	b.showsNoJob()
 
-	b.open("")
-	b.see("Nothing needs attention.", "All queues are empty.", "1 held, 1 free")
-	s.submit(t, "external", "job-of-that-kind")
-	s.next(t, "external")
-	b.see("Failing")
-	b.offers(".work td[data-name]", "1,0,0,0")
-	b.picture()
-	b.click("1 held, 1 free")
+	b.typeInto("#find input", "locks/gpus/slot-0"+kb.Enter)
+	b.focused("h1", "locks/gpus/slot-0")
+	b.see("Held by host-a for", "email")
+	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))
+	b.focused("h1", "locks/held")
+
+	b.open("lock?name=job-of-that-kind")
+	b.see("Running on")
+}
+
+func testLockNames(t *testing.T, s *site, b *browser) {
+	long := func(middle string) string { return strings.Repeat("tenant", 8) + middle + strings.Repeat("shard", 8) }
+	var texts []string
+	for _, middle := range []string{"<i>1</i>", "<i>2</i>"} {
+		s.holdLock(t, "long/"+long(middle), long(middle)+"\u202e")
+		texts = append(texts, "long/"+long(middle), long(middle)+"⟨U+202E⟩")
+	}
+	for _, width := range []int64{320, 900, 1280} {
+		b.size(width, 900)
+		b.open("locks?prefix=long/")
+		b.offers(".locks tbody th, .locks td.holder", strings.Join(texts, ","))
+		b.await("no text is cut off", `[...document.querySelectorAll('.locks tbody :is(.id, .id a, .holder)')].every((e) => e.scrollWidth <= e.clientWidth)`)
+		b.pictureAt(fmt.Sprint("list-", width))
+		b.click(texts[0])
+		b.focused("h1", texts[0])
+		b.see("Held by " + texts[1])
+		b.await("the page is as wide as the screen", fmt.Sprint(`document.documentElement.scrollWidth <= `, width))
+		b.pictureAt(fmt.Sprint("page-", width))
+	}
+}
+
+func (b *browser) pictureAt(name string) {
+	b.t.Run(name, func(t *testing.T) { b.in(t).picture() })
+}
+
+func testLockGone(t *testing.T, s *site, b *browser) {
+	b.open("lock?name=locks/gpus")
+	b.see("No lock has this name now.")
+	b.accessible()
+	b.click("List the locks and slots that begin with it")
 	b.focused("h1", "Locks")
+	b.offers(".locks tbody th", "locks/gpus/slot-0")
+
+	lease, err := client.Lock(t.Context(), s.Client, "retired", time.Hour)
+	check(t, err)
+	defer lease.Close()
+	b.open("lock?name=retired")
+	b.see("Held by")
+	err = lease.CompleteAndRelease(t.Context(), registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("null")})
+	check(t, err)
+	b.see("This lock is completed, and cannot be acquired")
+	b.offers(".actions button", "")
 }
 
 func testLockEviction(t *testing.T, s *site, b *browser) {
@@ -126,39 +204,42 @@ func testLockEviction(t *testing.T, s *site, b *browser) {
 		}
 	})
 	b.open("locks")
-	b.see("1 waiting: "+waiter, "host-a")
-	b.offers(".locks td.state", "Free,Held")
+	b.see("1 waiting, next: "+waiter, "host-a")
+	b.offers(".locks td.state", "Free,Held,Held")
 	b.accessible()
 	b.picture()
-	for _, address := range []string{"locks", "process?id=locks/held"} {
+	for _, address := range []string{"locks", "lock?name=locks/held"} {
 		b.size(320, 740)
 		b.open(address)
-		b.see("1 waiting: " + waiter)
+		b.see(waiter)
 		b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 320`)
 		b.accessible()
 	}
 	b.size(1280, 900)
+	b.see("1. "+waiter, "Waiting for")
+	b.pictureAt("page")
 	b.offers(".actions button", "Take from holder")
 	b.click("Take from holder")
 	b.see("Take locks/held from host-a?", "The first waiter gets this lock", "host-a may keep acting until a renewal fails")
 	b.fill("reason", "its host hangs")
 	b.click("Take lock")
-	b.see("Lock held by "+waiter, "host-a lost the lease", "its host hangs")
+	b.see("Held by "+waiter, "host-a\n\nLost the lease", "its host hangs")
 	b.showsNoJob()
 	b.open("failures")
 	b.see("No job is failing.")
 }
 
-func testLockHandover(t *testing.T, s *site, b *browser) {
+func testHandover(t *testing.T, s *site, b *browser) {
 	const name = "handover"
-	s.holdLock(t, name, "ann")
-	lease, err := s.GetProcessLease(t.Context(), name)
+	s.submit(t, name, name)
+	claim, err := s.ClaimProcessLease(t.Context(), name, client.LocalOwner("ann"), 3_600_000)
 	check(t, err)
 	s.batch(t, []registry.Operation{
-		operation.CompleteProcessLease{Completion: registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: lease.LeaseToken}},
+		operation.CompleteProcessLease{Completion: registry.ProcessLeaseCompletion{ProcessID: name, LeaseToken: claim.Acquired.LeaseToken}},
 		operation.ClaimProcessLease{ProcessID: name, Owner: client.LocalOwner("bob"), TTLMs: 3_600_000},
 	})
 	b.open("process?id=" + name)
+	b.do("open the details", chromedp.Click(chromedp.CSS(".run-details summary")))
 	b.see("ann released the lease", "bob acquired the lease")
 	text := evaluate[string](b, `document.querySelector('main').innerText`)
 	first, release, second := strings.Index(text, "ann acquired"), strings.Index(text, "ann released"), strings.Index(text, "bob acquired")
@@ -171,7 +252,7 @@ func (s *site) registerLocks(t *testing.T, prefix string, count int) {
 	t.Helper()
 	var operations []registry.Operation
 	for i := range count {
-		operations = append(operations, operation.RegisterProcess{Registration: rules.LockRegistration(fmt.Sprintf("%s%06d", prefix, i), "")})
+		operations = append(operations, operation.RegisterProcess{Registration: rules.MarkedLockRegistration(fmt.Sprintf("%s%06d", prefix, i), "")})
 		if len(operations) == registry.MaxBatchOperations || i == count-1 {
 			s.batch(t, operations)
 			operations = nil
@@ -213,7 +294,7 @@ func testLeaseReadsAskForViews(t *testing.T, s *site, b *browser) {
 	}))
 	defer front.Close()
 	b.base = front.URL
-	b.open("process?id=locks/free")
+	b.open("lock?name=locks/free")
 	b.open("locks")
 	if reads.Load() == 0 {
 		t.Error("no page has read a lease")
@@ -228,7 +309,7 @@ func TestLocks_ObserverMayOnlyRead(t *testing.T) {
 	b.logIn(s, "ben", registry.RoleObserver)
 	b.click("Locks")
 	b.click("locks/leader")
-	b.see("Lock held by host-a", "Waiters\nnone")
+	b.see("Held by host-a", "Waiters\n\nNone.")
 	b.offers(".actions button", "")
 	b.fine()
 }

@@ -7,7 +7,7 @@ import { field, h } from './dom.js'
 import { parse } from './json.js'
 import { repair, retry } from './repair.js'
 import { fromField, short, toField } from './text.js'
-import { cleanupMs, count, isLock, noun, span } from './words.js'
+import { cleanupMs, count, noun, span } from './words.js'
 
 // actionsOf returns what can be done to a process now.
 // method is the call whose roles may do it, which is narrower than AppendEvent or Batch.
@@ -16,8 +16,6 @@ export function actionsOf(record, lease, history) {
   if (record.status.state === 'completed') return record.runs?.failure_of ? [] : [{ name: 'Retry', method: 'RetryJob', act: () => retry(record) }]
   if (record.status.state !== 'running') return [{ name: 'Repair', method: 'ContinueProcess', act: () => repair(record, history) }]
   const held = lease && lease.expires_at_epoch_ms > now()
-  // Canceling a lock would disable it.
-  if (isLock(record)) return held ? [{ name: 'Take from holder', method: 'ReleaseForRetry', act: () => evict(id, lease) }] : []
   return [
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', method: 'UpdateProcess', act: () => runNow(id, noun(record)) },
     signals(record).length > 0 && { name: 'Signal', method: 'SignalJob', act: () => signal(record) },
@@ -51,7 +49,7 @@ const runNow = (id, job) => ask({
 const release = (id, lease, job) => take(id, lease, job,
   `The current attempt counts as failed, and the worker’s later writes to this ${job} are rejected. If attempts remain, another worker takes over.`)
 
-const evict = (id, lease) => take(id, lease, 'lock', 'The first waiter gets this lock at once, with a higher fencing token. Without a waiter, it becomes free.')
+export const evict = (id, lease) => take(id, lease, 'lock', 'The first waiter gets this lock at once, with a higher fencing token. Without a waiter, it becomes free.')
 
 const take = (id, lease, what, effect) => ask({
   title: `Take ${short(id)} from ${short(lease.owner.owner_id)}?`,

@@ -14,9 +14,10 @@ export const token = {
 // CallError is a refusal of the API: see docs/reference/errors.md. Its code is Unreachable if
 // there was no answer, and SessionEnded if the user must sign in at a proxy again.
 export class CallError extends Error {
-  constructor(code, message) {
+  constructor(code, message, field) {
     super(message)
     this.code = code
+    this.field = field
   }
 }
 
@@ -64,9 +65,12 @@ function checkSession(response, error) {
   throw ended
 }
 
+// All pages but those of locks are about jobs, so their calls leave locks out.
+const accepted = () => `large-values, view${/\/locks?$/.test(location.pathname) ? '' : ', without-locks'}`
+
 // request returns a successful response with its body unread. options are those of fetch.
 export async function request(method, options) {
-  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': 'large-values, view' }
+  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': accepted() }
   const secret = token.get()
   if (secret) headers.Authorization = `Bearer ${secret}`
   // Following a redirect to an identity provider would fail just as an unreachable node does.
@@ -74,7 +78,7 @@ export async function request(method, options) {
   if (response.ok) return response
   const error = await errorOf(response)
   if (!secret) checkSession(response, error)
-  throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`))
+  throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`), error?.field)
 }
 
 export async function call(method, fields = {}) {

@@ -64,7 +64,7 @@ function updateHeader() {
   if (!here().name && !mayOpen('./')) history.replaceState(null, '', links.find((link) => !link.hidden)?.href)
   const { name } = here()
   for (const link of links) {
-    const active = link.pathname.split('/').pop() === (name === 'process' ? 'processes' : name)
+    const active = link.pathname.split('/').pop() === ({ process: 'processes', lock: 'locks' }[name] ?? name)
     active ? link.setAttribute('aria-current', 'page') : link.removeAttribute('aria-current')
   }
 }
@@ -94,6 +94,10 @@ export async function refresh() {
     }
     data = await page.load(params)
     if (asked !== loads) return
+    if (data.redirect) {
+      history.replaceState(null, '', data.redirect)
+      return arrive()
+    }
     update(main, page.show(data, params))
     known = true
     say(isStale() ? 'The cluster has no leader. Showing this node’s local state, which may be stale.' : '')

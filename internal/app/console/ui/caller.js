@@ -57,7 +57,7 @@ export const mayRaise = ({ locked }) => may('RaiseBudget') && (!caller || !locke
 const pageCalls = {
   './': 'ListWorkers', inbox: 'ListQuestions', processes: 'SearchProcesses', process: 'GetProcessLease', failures: 'SearchProcesses',
   activity: 'Activity', workers: 'ListWorkers', schedules: 'ListSchedules', limits: 'ListLimits', locks: 'ListLocks',
-  bulks: 'ListBulks', nodes: 'ClusterStatus',
+  lock: 'GetProcessLease', bulks: 'ListBulks', nodes: 'ClusterStatus',
 }
 
 /** @type {(address: string) => boolean} */

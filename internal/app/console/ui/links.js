@@ -1,5 +1,5 @@
 // @ts-check
-// Links to a process, and to the processes of a kind, key or label.
+// Links to a process or a lock, and to the processes of a kind, key or label.
 
 import { h } from './dom.js'
 import { short, toField, visible } from './text.js'
@@ -9,6 +9,9 @@ export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
 
 /** @param {string} id */
 export const processLink = (id) => h('a', { href: processAddress(id) }, short(id))
+
+/** @param {string} name */
+export const lockAddress = (name) => `lock?name=${encodeURIComponent(name)}`
 
 /** @param {string} kind */
 export const kindAddress = (kind) => `processes?status=any&kind=${encodeURIComponent(kind)}`

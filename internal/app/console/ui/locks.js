@@ -1,13 +1,13 @@
 // @ts-check
 // The locks with their holders and waiters, by name, a page at a time.
 
-import { call, isStale, now } from './api.js'
+import { call, now } from './api.js'
 import { go, visit } from './app.js'
-import { fact, field, h, narrow, pager, table } from './dom.js'
-import { processAddress } from './links.js'
+import { field, h, pager, table } from './dom.js'
+import { lockAddress } from './links.js'
 import { mark } from './rows.js'
-import { fromField, short, toField, visible } from './text.js'
-import { ago, count, firstFew, instant, number } from './words.js'
+import { fromField, spaced, toField } from './text.js'
+import { ago, count, instant, number } from './words.js'
 
 /**
  * @typedef {object} Lock
@@ -17,7 +17,7 @@ import { ago, count, firstFew, instant, number } from './words.js'
  * @property {number} claimed_at_ms
  * @property {boolean} [temporary]
  * @property {number} [waiter_count]
- * @property {{owner_id: string}[]} [waiters] The first ten.
+ * @property {{owner_id: string, since_ms: number}[]} [waiters] The first ten.
  *
  * @typedef {{locks: Lock[], next: string}} Data
  */
@@ -71,21 +71,23 @@ export function show(data, params) {
   ]
 }
 
-/** @param {Lock} lock */
+/**
+ * Names and owners are never shortened, since they may differ only in the middle.
+ * @param {Lock} lock
+ */
 function row(lock) {
   const { name, holder, claimed_at_ms: since } = lock
   return h('tr', { 'data-key': name, 'data-row': true },
-    h('th', { scope: 'row', class: 'id' }, h('a', { href: processAddress(name), title: visible(name) }, short(name, narrow.matches ? 28 : 34))),
+    h('th', { scope: 'row', class: 'id' }, h('a', { href: lockAddress(name) }, spaced(name))),
     h('td', { class: holder ? 'state held' : 'state' }, h('span', { 'aria-hidden': 'true' }, mark('lock')), holder ? 'Held' : 'Free'),
-    h('td', { class: 'holder', title: holder && visible(holder) }, holder && short(holder)),
+    h('td', { class: 'holder' }, holder && spaced(holder)),
     h('td', { class: 'lasted' }, holder && String(lock.fencing_token)),
-    h('td', { class: 'waiters', title: visible(waiters(lock)) }, waiters(lock)),
+    h('td', { class: 'waiters' }, waiters(lock)),
     h('td', { class: 'when', title: holder && instant(since) }, holder && ago(since, now())))
 }
 
-/** @type {(lock: Lock) => string} */
-const waiters = ({ waiter_count: total, waiters: first = [] }) =>
-  total ? `${number(total)} waiting: ${firstFew(first.map((waiter) => short(waiter.owner_id)), total)}` : ''
+/** @type {(lock: Lock) => unknown} */
+const waiters = ({ waiter_count: total = 0, waiters: [next] = [] }) => next && [`${number(total)} waiting, next: `, h('bdi', {}, spaced(next.owner_id))]
 
 /** What was entered into the filter. A refresh would otherwise reset a field that has lost the focus. */
 let draft = { visit: 0, prefix: '', held: false }
@@ -112,21 +114,3 @@ function filterForm(params) {
     h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'held', checked: draft.held, onchange: toggle }), h('span', {}, 'Held only')),
     h('button', {}, 'Filter'))
 }
-
-/**
- * Reads one lock for its own page, which does without the result if there is no leader.
- * @param {string} name
- * @returns {Promise<Lock | undefined>}
- */
-export async function readLock(name) {
-  if (isStale()) return undefined
-  const page = await call('ListLocks', { filter: { name } }).catch(() => undefined)
-  return page?.locks?.[0]
-}
-
-/** @type {(lock: Lock | undefined) => unknown} */
-export const lockFacts = (lock) => lock && [
-  lock.holder && [fact('Held since', instant(lock.claimed_at_ms)), fact('Fencing token', String(lock.fencing_token))],
-  fact('Waiters', waiters(lock) || 'none'),
-  fact('Temporary', lock.temporary && 'deleted once it has been free for 10 s'),
-]

@@ -7,6 +7,7 @@ import * as bulks from './bulks.js'
 import * as failures from './failures.js'
 import * as inbox from './inbox.js'
 import * as limits from './limits.js'
+import * as lock from './lock.js'
 import * as locks from './locks.js'
 import * as nodes from './nodes.js'
 import * as overview from './overview.js'
@@ -15,4 +16,4 @@ import * as processes from './processes.js'
 import * as schedules from './schedules.js'
 import * as workers from './workers.js'
 
-start({ '': overview, inbox, processes, process, failures, activity, workers, schedules, limits, locks, bulks, nodes })
+start({ '': overview, inbox, processes, process, failures, activity, workers, schedules, limits, locks, lock, bulks, nodes })

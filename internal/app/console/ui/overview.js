@@ -43,7 +43,6 @@ export function show({ cluster, work, look, recent, around, activity, failed }, 
   const found = (cluster.findings ?? []).filter(({ severity, check }) => severity !== 'notice' && check !== 'leader') // the first sentence tells of the leader
   const budgets = (cluster.findings ?? []).filter(({ check }) => check === 'budget')
   const questions = work?.reduce((sum, kind) => sum + (kind.questions ?? 0), 0)
-  const [locks, held] = ['locks', 'held_locks'].map((name) => work?.reduce((sum, kind) => sum + (kind[name] ?? 0), 0))
   return [
     h('section', { class: 'lead' },
       headline(cluster, look, told, found, budgets, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? [], questions),
@@ -61,7 +60,6 @@ export function show({ cluster, work, look, recent, around, activity, failed }, 
       rows(recent, 'ended')),
     around,
     work && h('section', { 'data-key': 'work' }, h('h2', {}, 'Queues'), workTable(work, params)),
-    locks > 0 && h('section', { 'data-key': 'locks' }, h('h2', {}, 'Locks'), h('p', {}, h('a', { href: 'locks' }, `${number(held)} held, ${number(locks - held)} free`))),
     activity && allCharts(activity),
     h('section', { 'data-key': 'nodes' },
       h('h2', {}, 'Nodes'),
@@ -84,15 +82,12 @@ function headline(cluster, look, told, found, budgets, late, questions) {
 
 const shownKinds = 20
 
-const withoutLocks = (kind) => ({ ...kind, running: kind.running - (kind.locks ?? 0), failing: kind.failing - (kind.failing_locks ?? 0) })
-
-function workTable(counts, params) {
-  const all = counts.map(withoutLocks).filter((kind) => total(kind) > 0)
+function workTable(all, params) {
   const work = params.get('kinds') ? all : largest(all)
   if (work.length === 0) {
     return h('p', { class: 'empty' }, 'All queues are empty. ', h('a', { href: 'processes?status=any' }, 'Finished jobs'), ' are retained until they are pruned.')
   }
-  const cut = counts.length === mostKinds
+  const cut = all.length === mostKinds
   const most = Math.max(...work.map(total))
   return [h('table', { class: 'work', 'aria-label': 'Queues by kind' },
     h('thead', {}, h('tr', {},

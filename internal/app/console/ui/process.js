@@ -10,8 +10,7 @@ import { mostLeases } from './attempts.js'
 import { fact, h } from './dom.js'
 import { failureFacts } from './failure_handler.js'
 import { parse } from './json.js'
-import { keysOf, kindAddress, processLink, tags } from './links.js'
-import { lockFacts, readLock } from './locks.js'
+import { keysOf, kindAddress, lockAddress, processLink, tags } from './links.js'
 import { Output } from './output.js'
 import { progressBar } from './progress.js'
 import { openQuestions, questionList } from './questions.js'
@@ -21,7 +20,7 @@ import { shellOperand, short, spaced } from './text.js'
 import { budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, elapsed, failure, instant, isLock, number, sentence, span, stepWaits, told, zone } from './words.js'
+import { ago, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, elapsed, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Job')
@@ -40,6 +39,7 @@ export async function load(params) {
   try {
     return await loadProcess(id)
   } catch (error) {
+    if (error.field === 'lock') return { redirect: lockAddress(id) }
     if (error.code === 'NotFound') error.advice = await archiveAdvice(id)
     throw error
   }
@@ -60,6 +60,8 @@ async function loadProcess(id) {
     read('HandleGrantsForProcess', { process_id: id }),
     childrenOf(id),
   ])
+  // A leader of the previous release returns a lock instead of rejecting the calls.
+  if (record.view.lock) return { redirect: lockAddress(id) }
   // It may have been continued, or pruned so that another one has its ID.
   if (view.id !== id || view.life !== record.life) view = { id, life: record.life, waterfall: new Waterfall(id), output: new Output(id) }
   const { waterfall, output } = view
@@ -67,7 +69,6 @@ async function loadProcess(id) {
   Object.assign(run, { lease, caused: children.records })
   for (const known of [record, ...children.records]) run.learn(known)
   const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
-  if (isLock(record)) return { record, lease, history, wakes: wakes.events, children: children.records, childCount: children.total, lock: await readLock(id) }
   const { kind } = record.identity
   const needsWorker = !['running', 'finished'].includes(record.view.phase)
   const [around, alone, questions, earliest] = await Promise.all([
@@ -113,12 +114,11 @@ export function show(data) {
     data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
     h('div', { class: 'actions' }, actionsOf(record, lease, history).map(({ name, method, act }) => action(method, name, null, act))))
   const kind = fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind)))
-  const chronicle = (heading) => [
-    h('div', { class: 'toolbar' }, h(heading, {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.others[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
+  const chronicle = [
+    h('div', { class: 'toolbar' }, h('h3', {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.others[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
     h('ol', { class: 'timeline' }, timeline(data, start, end)),
     omitted(data),
   ]
-  if (isLock(record)) return [lead, h('dl', { class: 'figures', 'data-key': 'figures' }, kind, lockFacts(data.lock)), h('section', { class: 'holders', 'data-key': 'holders' }, chronicle('h2'))]
   return [
     lead,
     h('dl', { class: 'figures', 'data-key': 'figures' },
@@ -148,7 +148,7 @@ export function show(data) {
       h('summary', {}, h('h2', {}, 'Details'), ' ', h('span', {}, ['Settings', 'leases', history.others.some((event) => !event.terminal) && count(history.others.length, 'event')].filter(Boolean).join(', '),
         record.runs?.warnings && [', ', h('em', {}, count(record.runs.warnings.length, 'warning'))])),
       h('div', { class: 'columns' },
-        h('section', {}, chronicle('h3')),
+        h('section', {}, chronicle),
         facts(data))),
   ]
 }
@@ -251,12 +251,8 @@ function holds(record, lease) {
   const { past_leases: past = [] } = record.runs ?? {}
   const moments = []
   const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' acquired the lease'], detail: `fencing token ${token}` })
-  for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code, message } of past) {
+  for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code } of past) {
     take(owner, token, from)
-    if (code && record.view.lock) {
-      moments.push({ at, key: `end of ${token}`, ends: true, text: [h('b', {}, short(owner)), ` lost the lease after ${span(at - from)}`], detail: code === 'lease_expired' ? 'It expired.' : message })
-      continue
-    }
     moments.push({
       at, key: `end of ${token}`, ends: true, mark: code && 'alarm',
       text: [h('b', {}, short(owner)), code ? ` failed after ${span(at - from)}` : ' released the lease'],
@@ -282,10 +278,10 @@ function present(record, lease, held) {
   const says = (text, detail) => h('li', { 'data-key': 'now', class: `now${held ? ' held' : ''}` },
     h('time', {}, 'now'), h('div', {}, h('p', {}, text), detail && h('p', { class: 'detail' }, detail)))
   if (isHolder(lease, record)) {
-    return says([isLock(record) ? 'Held by ' : 'Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
+    return says(['Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
   }
   const text = doing(record, now())
-  const due = !isLock(record) && record.view.waits?.find((wait) => wait.until_ms)?.until_ms
+  const due = record.view.waits?.find((wait) => wait.until_ms)?.until_ms
   return says(text[0].toUpperCase() + text.slice(1), due > now() && !text.includes(' until ') && `until ${dayAndClock(due, now())}`)
 }
 

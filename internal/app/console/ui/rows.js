@@ -6,7 +6,7 @@ import { h, narrow, table } from './dom.js'
 import { keysOf, processAddress, processLink, tags } from './links.js'
 import { json, short, visible } from './text.js'
 import { treeUsage } from './usage.js'
-import { ago, dayAndClock, descendantsTold, elapsed, failure, isLock, number, told } from './words.js'
+import { ago, dayAndClock, descendantsTold, elapsed, failure, number, told } from './words.js'
 
 const submitted = (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now())
 
@@ -26,13 +26,12 @@ const family = ({ parent, provenance, descendants }) => [
 const phases = { running: 'Running', queued: 'Queued', waiting: 'Waiting', backing_off: 'Retrying' }
 const ends = { completed: 'Completed', failed: 'Failed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
 
-const styles = { Failed: 'alarm', Retrying: 'alarm', Blocked: 'alarm', Running: 'held', Held: 'held' }
+const styles = { Failed: 'alarm', Retrying: 'alarm', Blocked: 'alarm', Running: 'held' }
 
 // stateName is one word.
 function stateName(record) {
   const { status, view } = record
   if (status.state !== 'running') return ends[status.state] ?? status.state
-  if (isLock(record)) return view.holder ? 'Held' : 'Free'
   if (record.runs?.cancellation) return 'Canceling'
   if (view.blocked) return 'Blocked'
   if (view.failing) return 'Retrying'
@@ -64,8 +63,8 @@ export function rows(records, order = 'newest') {
       h('td', { class: `state ${styles[state] ?? ''}` }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
       h('td', { class: 'kind' }, short(record.identity.kind)),
       h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record), blockage(record)),
-      h('td', { class: 'attempts' }, !isLock(record) && record.view.attempts > 0 && number(record.view.attempts)),
-      h('td', { class: 'lasted' }, !isLock(record) && (record.runs?.attempts > 0 || record.first_started) ? ranFor(record) : ''),
+      h('td', { class: 'attempts' }, record.view.attempts > 0 && number(record.view.attempts)),
+      h('td', { class: 'lasted' }, record.runs?.attempts > 0 || record.first_started ? ranFor(record) : ''),
       h('td', { class: 'when' }, (order === 'ended' ? finished : submitted)(record)))
   }))
 }
@@ -84,7 +83,7 @@ const names = { running: 'unfinished', completed: 'completed', failed: 'failed',
 export const mark = (state, failing) => h('svg', { class: `mark ${state}${failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
   (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
 
-export const stateMark = (record) => isLock(record) ? mark('lock') : mark(record.status.state, record.view?.failing)
+export const stateMark = (record) => mark(record.status.state, record.view?.failing)
 
 // lineTold puts an entry of the journal into words. The node has parsed it: see journal.Line.
 // shown is the element for its value.

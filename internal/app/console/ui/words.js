@@ -115,13 +115,9 @@ export function innermost({ code, message = '' }) {
 // stepFailure says why a step is being retried, and which. A narrow list cuts off the end.
 export const stepFailure = ({ step, attempts = 1, ...error }) => `${failure(innermost(error))}; step ${short(step)} failed ${attempts === 1 ? 'once' : `${attempts} times`}`
 
-// isLock is false for a lock that has finished, which is shown like any other process.
-export const isLock = ({ view }) => Boolean(view?.lock) && view.phase !== 'finished'
-
-// failing returns the failure that the view names: that of an attempt or of a step. A lock does not
-// fail when a holder loses it.
+// failing returns the failure that the view names: that of an attempt or of a step.
 export const failing = ({ view, runs = {} }) => ({
-  attempt: view.failing === 'attempt' && !view.lock ? runs.last_failure : undefined,
+  attempt: view.failing === 'attempt' ? runs.last_failure : undefined,
   step: view.failing === 'step' ? runs.failing_steps.at(-1) : undefined,
 })
 
@@ -144,7 +140,6 @@ const awaitedThings = {
 
 // doing puts the view of an unfinished process into words.
 export function doing({ view, disposition, runs = {} }, now) {
-  if (view.lock) return view.holder ? `lock held by ${short(view.holder)}` : 'free lock'
   if (view.holder) return `running on ${short(view.holder)}`
   const waits = view.waits ?? []
   const [retry, time] = ['retry', 'time'].map((type) => waits.find((wait) => wait.type === type))
