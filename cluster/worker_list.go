@@ -135,7 +135,7 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		n.replica.machine.Read(func(v fsm.View) {
 			list.Unserved = v.WorkCounts(registry.MaxWorkCounts, func(kind string) bool { return wanted(kind) && !served[kind] })
 		})
-		// Locks and externally owned processes need no worker.
+		// Externally owned processes need no worker.
 		list.Unserved = slices.DeleteFunc(list.Unserved, func(c registry.WorkCount) bool { return c.Ready+c.Waiting == 0 })
 	}
 	offered := offersOf(live)

@@ -44,7 +44,7 @@ func RaiseBudget(ctx context.Context, r registry.Permits, jobID string, add Unit
 	if err := present(ctx, "registry", r); err != nil {
 		return err
 	}
-	return r.RaiseBudget(ctx, jobID, add.amounts(), rand.Text())
+	return r.RaiseBudget(registry.WithoutLocks(ctx), jobID, add.amounts(), rand.Text())
 }
 
 // ReportUsage says what the step whose function received ctx has used. The reports of a run add up, and

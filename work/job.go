@@ -141,7 +141,7 @@ func List(ctx context.Context, r registry.Registry, filter registry.ProcessListF
 			return
 		}
 		for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-			return r.ListProcesses(registry.WithView(ctx), filter, page)
+			return r.ListProcesses(registry.WithoutLocks(registry.WithView(ctx)), filter, page)
 		}) {
 			if !yield(jobOf(record), err) {
 				return
@@ -289,7 +289,12 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (output regis
 	if c, ok := r.(interface {
 		AwaitTerminal(ctx context.Context, processID string) (registry.ProcessAwaitOutput, error)
 	}); ok {
-		output, err = c.AwaitTerminal(ctx, id)
+		watching, stop := cancelIfLock(ctx, r, id)
+		defer stop()
+		output, err = c.AwaitTerminal(watching, id)
+		if cause := context.Cause(watching); jobs.NamesLock(cause) {
+			return output, nil, cause
+		}
 		if errors.Is(err, registry.ErrNotFound) {
 			// This error also names the job into which the submission was merged.
 			if _, explained := getJob(ctx, r, id); errors.Is(explained, registry.ErrNotFound) {
@@ -311,6 +316,28 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (output regis
 		return end, err
 	})
 	return output, large, err
+}
+
+// cancelIfLock returns a context that is canceled with the registry's error if id names a lock, for
+// which a watch would wait forever. The read is delayed, so that awaiting a short job costs no call.
+func cancelIfLock(ctx context.Context, r registry.Registry, id string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(longestPoll, func() {
+		err := poll(ctx, func() (end bool, err error) {
+			_, err = getJob(registry.WithAnswerInfo(ctx, nil), r, id)
+			if isOutage(r, err) {
+				return false, nil
+			}
+			return true, err
+		})
+		if jobs.NamesLock(err) {
+			cancel(err)
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 // isOutage reports whether err is no reason to stop waiting for a job.
@@ -352,7 +379,7 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 	if err != nil {
 		return invalid("value", "cannot encode value as JSON: %v", err)
 	}
-	_, err = r.AppendEvent(ctx, id, request, nil)
+	_, err = r.AppendEvent(registry.WithoutLocks(ctx), id, request, nil)
 	if errors.Is(err, registry.ErrLifeEnded) || errors.Is(err, registry.ErrAlreadyExists) {
 		return nil // a retry has found the write applied, to an earlier generation
 	}
@@ -377,7 +404,7 @@ func Cancel(ctx context.Context, r registry.Registry, id, reason string) error {
 	if err := cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("reason", reason)); err != nil {
 		return err
 	}
-	_, err := r.AppendEvent(ctx, id, registry.CancelRequest(id, &reason), nil)
+	_, err := r.AppendEvent(registry.WithoutLocks(ctx), id, registry.CancelRequest(id, &reason), nil)
 	return err
 }
 
@@ -385,7 +412,7 @@ func durationOf(ms uint64) time.Duration { return time.Duration(ms) * time.Milli
 
 // getJob reads a job, whose input or result may be a placeholder.
 func getJob(ctx context.Context, r registry.Registry, id string) (registry.ProcessRecord, error) {
-	return r.GetProcess(registry.WithLargeValues(ctx), id)
+	return r.GetProcess(registry.WithoutLocks(registry.WithLargeValues(ctx)), id)
 }
 
 // largeResultOf returns where the result of a job is, or nil unless it is large.

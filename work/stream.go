@@ -108,7 +108,7 @@ func StreamToken(ctx context.Context, r registry.Registry, id, name string, ttl 
 	if err != nil {
 		return registry.StreamToken{}, err
 	}
-	return streams.CreateStreamToken(ctx, id, name, milliseconds(ttl))
+	return streams.CreateStreamToken(registry.WithoutLocks(ctx), id, name, milliseconds(ttl))
 }
 
 // Transcript assembles the text of a stream from its chunks. It drops the text of a step that has run

@@ -188,7 +188,7 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 
 // countUnscheduled counts the unfinished jobs of a kind that its schedules did not create.
 func (d *round) countUnscheduled(ctx context.Context, s schedules, kind string) (b backlog, err error) {
-	for record, err := range d.observer.AllProcesses(registry.WithView(ctx), registry.ProcessListFilter{Status: registry.StatusRunning, Kind: kind}) {
+	for record, err := range d.observer.AllProcesses(registry.WithoutLocks(registry.WithView(ctx)), registry.ProcessListFilter{Status: registry.StatusRunning, Kind: kind}) {
 		switch phase := jobs.ServedView(&record).Phase; {
 		case err != nil:
 			return b, err

@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -22,7 +21,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -277,22 +275,13 @@ func (d *round) readJobs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	locks, err := d.readIncidentalLocks(ctx)
-	if err != nil {
-		return err
-	}
-	isLock := make(map[string]bool)
-	for _, lock := range locks {
-		isLock[lock.Name] = true
-	}
 	var jobs []job
 	scheduled := make(map[string]bool)
 	var answer registry.AnswerInfo
-	for record, err := range d.observer.AllProcesses(registry.WithAnswerInfo(ctx, &answer), registry.ProcessListFilter{Status: registry.StatusAny}) {
+	for record, err := range d.observer.AllProcesses(registry.WithoutLocks(registry.WithAnswerInfo(ctx, &answer)), registry.ProcessListFilter{Status: registry.StatusAny}) {
 		switch {
 		case err != nil:
 			return fmt.Errorf("read the jobs: %w", err)
-		case isLock[record.ID]:
 		case len(jobs) == MaxJobs:
 			return fmt.Errorf("more than %d jobs: submit fewer, because every round repeats all of them", MaxJobs)
 		case schedules.created(&record):
@@ -324,22 +313,6 @@ func (d *round) readJobs(ctx context.Context) error {
 	}
 	d.locked(func(h *history) { h.jobs, h.clockMs, h.scheduled = jobs, answer.ClockMs, scheduled })
 	return nil
-}
-
-// readIncidentalLocks returns the temporary locks and the slots, which are no jobs: they never
-// finish, and which of them exist depends on timing. A permanent lock may be one that --submit has
-// registered as a job.
-func (d *round) readIncidentalLocks(ctx context.Context) ([]registry.LockStatus, error) {
-	locks, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LockStatus], error) {
-		return d.observer.ListLocks(ctx, registry.LockFilter{}, page)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the locks: %w", err)
-	}
-	return slices.DeleteFunc(locks, func(lock registry.LockStatus) bool {
-		_, _, isSlot := rules.ParseSlotID(lock.Name)
-		return !lock.Temporary && !isSlot
-	}), nil
 }
 
 func (d *round) readSchedules(ctx context.Context) (schedules, error) {

@@ -162,7 +162,7 @@ Command-specific exit codes:
 	root.SetErr(a.term.Stderr)
 	a.bindGlobalFlags(root.PersistentFlags())
 	addGroup(root, "Getting started", trialcmd.Demo(term, conn, env), nodecmd.Dev(term, conn, env, start, version), a.completionCommand(), a.versionCommand())
-	addGroup(root, "Jobs", jobcmd.Job(term, conn), queuecmd.Queue(term, conn), workercmd.Worker(term, conn), schedulecmd.Schedule(term, conn), queuecmd.Limit(term, conn), jobcmd.Bulk(term, conn),
+	addGroup(root, jobsGroup, jobcmd.Job(term, conn), queuecmd.Queue(term, conn), workercmd.Worker(term, conn), schedulecmd.Schedule(term, conn), queuecmd.Limit(term, conn), jobcmd.Bulk(term, conn),
 		outboxcmd.Outbox(term, conn, env))
 	addGroup(root, "Registry", processcmd.Process(term, conn), eventcmd.Event(term, conn), leasecmd.Lease(term, conn), leasecmd.Lock(term, conn), grantcmd.Grant(term, conn),
 		eventcmd.Wake(term, conn), grantcmd.Session(term, conn), eventcmd.Changes(term, conn))
@@ -175,6 +175,13 @@ Command-specific exit codes:
 	a.trackRunning(root)
 	cmdline.UseDecimal(root)
 	return root
+}
+
+// jobsGroup is the heading of the commands that are about jobs. Their calls leave locks out.
+const jobsGroup = "Jobs"
+
+func isAboutJobs(cmd *cobra.Command) bool {
+	return cmd.GroupID == jobsGroup || cmd.HasParent() && isAboutJobs(cmd.Parent())
 }
 
 // addGroup adds commands to root under a heading of the help.
@@ -211,6 +218,9 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	}
 	if showsLargeValues(cmd) {
 		cmd.SetContext(registry.WithLargeValues(cmd.Context()))
+	}
+	if isAboutJobs(cmd) {
+		cmd.SetContext(registry.WithoutLocks(cmd.Context()))
 	}
 	return a.checkDirectories(cmd)
 }

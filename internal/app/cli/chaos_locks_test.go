@@ -102,9 +102,9 @@ func TestBreak_CheckWithJobs(t *testing.T) {
 		t.Fatalf("%v: %s", err, output)
 	}
 	page := wantFaults(t, []string{"invariant"}, "--time", "1s", "--faults", "kill-worker", "--jobs", shopJobs, "--check", "holdfast job list; exit 1",
-		"--", "sh", "-c", `holdfast lease hold gpus --slots 3 -- true; holdfast lease hold once-$$ --temporary -- true; exec "$0" --shop`, shop)
+		"--", "sh", "-c", `holdfast lease hold gpus --slots 3 -- true; holdfast lease hold once-$$ --register -- true; exec "$0" --shop`, shop)
 	wantInReport(t, page, "Output of --check after round 1", "also in the baseline")
 	if strings.Contains(page, "<td>gpus/slot-0") || strings.Contains(page, "<td>once-") {
-		t.Error("temporary locks or slots are checked as jobs")
+		t.Error("locks or slots are checked as jobs")
 	}
 }

@@ -24,7 +24,7 @@ func (a *app) hint(err error) string {
 	call := func(command string) string { return a.term.Program + " " + command }
 	n := cmdline.SubjectOf(a.running)
 	process, session := rules.ShellOperand(cmp.Or(e.Fields.ProcessID, "ID")), rules.ShellWord(cmp.Or(e.Fields.SessionID, "SESSION"))
-	if e.Fields.Field == rules.FieldValueStore || e.Fields.Field == rules.FieldFailureHandler { // the message says what to do
+	if slices.Contains([]string{rules.FieldValueStore, rules.FieldFailureHandler, rules.FieldLock}, e.Fields.Field) { // the message says what to do
 		return ""
 	}
 	if e.Fields.Field == outboxcmd.FieldOutbox {

@@ -101,33 +101,22 @@ func TestLock_UserTextStaysText(t *testing.T) {
 	}
 }
 
-func TestJobCommands_ShowALockAsHeldOrFree(t *testing.T) {
+func TestProcessCommands_ShowALockAsHeldOrFree(t *testing.T) {
 	d := newDeskWithLostLocks(t)
-	for _, noun := range []string{"job", "process"} {
-		d.sees(noun+" list", lockName+" external held lock - - -", longerName+" external free lock - - -")
-		d.lacks(noun+" list", "running", "ERROR")
-		d.sees(noun+" get "+lockName, "status held lock holder host-b", "last lost lease")
-		d.sees(noun+" get "+longerName, "status free lock")
-		d.lacks(noun+" get "+lockName, "running", "error", "attempts", "failure", "worker")
+	d.sees("process list", lockName+" external held lock - - -", longerName+" external free lock - - -")
+	d.lacks("process list", "running", "ERROR")
+	d.lacks("process list --output csv", registry.FailureLeaseExpired)
+	d.sees("process get "+lockName, "status held lock holder host-b", "last lost lease")
+	d.sees("process get "+longerName, "status free lock")
+	for _, name := range []string{lockName, longerName} {
+		d.lacks("process get "+name, "running", "error", "attempts", "failure", "worker", "retry")
 	}
-	record := decode[registry.ProcessRecord](t, d.must("job", "get", longerName, "--output", "json"))
-	if view := record.View; !view.Lock || view.Phase != registry.PhaseRunning || view.Failing != "attempt" {
-		t.Errorf("the view in JSON is %+v", view)
+	record := decode[registry.ProcessRecord](t, d.must("process", "get", longerName, "--output", "json"))
+	if view := record.View; !record.Lock || !view.Lock || view.Phase != registry.PhaseRunning || view.Failing != "" {
+		t.Errorf("the record in JSON is %+v, with the view %+v", record, view)
 	}
-	d.sees("job cancel --force " + longerName)
-	d.sees("job get "+longerName, "status cancelled")
-}
-
-func TestQueue_CountsLocksApart(t *testing.T) {
-	d := newDeskWithLostLocks(t)
-	d.sees("queue", "the queue is empty locks: 1 held, 1 free")
-	d.register("job-of-that-kind")
-	d.claim("job-of-that-kind", "worker")
-	d.sees("queue", "external 0 1 0 0 - 0 locks: 1 held, 1 free")
-	counts := decode[[]registry.WorkCount](t, d.must("queue", "--output", "json"))
-	if want := (registry.WorkCount{Kind: "external", Running: 3, Failing: 2, Locks: 2, HeldLocks: 1, FailingLocks: 2}); len(counts) != 1 || counts[0] != want {
-		t.Errorf("the counts in JSON are %+v, want %+v", counts, want)
-	}
+	d.sees("process cancel --force " + longerName)
+	d.sees("process get "+longerName, "status cancelled")
 }
 
 // leaseReads records whether each read of a lease has asked for a view.
@@ -147,7 +136,7 @@ func TestLeaseReads_AskForViews(t *testing.T) {
 		d := newDeskWithLostLocks(t)
 		reads := &leaseReads{desk: d}
 		d.server = reads
-		commands := []string{"lease get " + lockName, "lease list", "job get " + lockName, "job list", "process get " + lockName, "lock list"}
+		commands := []string{"lease get " + lockName, "lease list", "process list", "process get " + lockName, "lock list"}
 		if runtime.GOOS == "linux" { // --pid needs /proc
 			commands = append(commands, fmt.Sprintf("lease reclaim %s --owner me --ttl 1m --pid %d", longerName, os.Getpid()))
 		}

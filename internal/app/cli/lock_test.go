@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
-	"github.com/holdfast-registry/holdfast/internal/core/locks"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -21,7 +21,7 @@ func newDeskWithLocks(t *testing.T) *desk {
 }
 
 func (d *desk) registerLock(name string) {
-	if err := locks.Register(d.t.Context(), d, name, ""); err != nil {
+	if _, err := d.RegisterProcess(d.t.Context(), rules.MarkedLockRegistration(name, "")); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -50,7 +50,7 @@ func TestSemaphore_CommandsNameItsSlots(t *testing.T) {
 
 func TestLeaseClaim_NamesTheCureForACanceledLock(t *testing.T) {
 	d := newDeskWithLocks(t)
-	d.must("job", "cancel", "--force", lockName)
+	d.must("process", "cancel", "--force", lockName)
 	d.nowMs += uint64(time.Second.Milliseconds())
 	rejected := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m")
 	_, cure, found := strings.Cut(rejected.stderr, "holdfast process prune")
@@ -66,28 +66,13 @@ func TestLeaseClaim_NamesTheCureForACanceledLock(t *testing.T) {
 
 func TestLeaseClaim_AdvisesNoPruneOfALiveLease(t *testing.T) {
 	d := newDeskWithLocks(t)
-	d.claim(lockName, "host-b")
-	d.must("job", "cancel", "--force", lockName)
+	lease := d.claim(lockName, "host-b")
+	retired := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("null")}
+	if _, err := d.CompleteProcess(t.Context(), lockName, retired, lease.Fence()); err != nil {
+		t.Fatal(err)
+	}
 	advice := d.run("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1m").stderr
 	if strings.Contains(advice, "prune") || !strings.Contains(advice, "stop its last holder") {
 		t.Errorf("the advice is: %s", advice)
-	}
-}
-
-func TestJobSubmit_SaysThatTheIDNamesALock(t *testing.T) {
-	d := newDeskWithLocks(t)
-	if got := d.run("job", "submit", "backup", "--id", lockName); !strings.Contains(got.stderr, "is the name of a lock") {
-		t.Errorf("the submission returned %+v", got)
-	}
-}
-
-func TestJobList_LockIsNotStuckAfterAnExpiry(t *testing.T) {
-	d := newDeskWithLocks(t)
-	d.must("lease", "claim", lockName, "--owner", "host-a", "--ttl", "1s")
-	d.nowMs += uint64(time.Minute.Milliseconds())
-	d.claim(lockName, "host-b")
-	d.sees("job list --code "+registry.FailureLeaseExpired, lockName)
-	if text := d.must("job", "list", "--stuck"); strings.Contains(text, lockName) {
-		t.Errorf("the lock is stuck: %s", text)
 	}
 }

@@ -42,6 +42,7 @@ func New(node *cluster.Node, values *values.Service, skipper *timeskip.Skipper, 
 func (s *Service) begin(request context.Context) (ctx context.Context, done func()) {
 	options := registry.OptionsFrom(request)
 	options.Answer, options.ReadLevel, options.LargeValues = nil, registry.Stale, true
+	options.WithoutLocks = true
 	return registry.WithOptions(request, options), func() {
 		_ = s.node.Read(registry.WithReadLevel(request, registry.Stale), func(fsm.View) {}) // fails only on a broken node
 	}

@@ -150,6 +150,6 @@ func (s *Service) CancelJob(ctx context.Context, in *pb.CancelJobRequest) (*pb.C
 	if err := cmp.Or(rules.ValidateID("job_id", in.JobId), rules.ValidateString("reason", in.Reason)); err != nil {
 		return nil, err
 	}
-	_, err := s.node.AppendEvent(ctx, in.JobId, registry.CancelRequest(in.JobId, &in.Reason), nil)
+	_, err := s.node.AppendEvent(registry.WithoutLocks(ctx), in.JobId, registry.CancelRequest(in.JobId, &in.Reason), nil)
 	return new(pb.CancelJobResponse), err
 }

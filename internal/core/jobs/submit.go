@@ -54,14 +54,14 @@ func register(ctx context.Context, r registry.Registry, job *registry.ProcessReg
 		return Submitted{ProcessRecord: record, Duplicate: err == nil && rules.Merges(job) && record.ID != job.ID}, err
 	}
 	record, readErr := r.GetProcess(registry.WithLargeValues(ctx), job.ID)
+	if record.Lock || NamesLock(readErr) {
+		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID, Field: rules.FieldLock},
+			"`%s` is the name of a lock: submit the job with another ID, and give the names of locks a prefix, such as `locks/`", job.ID)
+	}
 	if readErr != nil {
 		return Submitted{}, err
 	}
 	differs := difference(&record.ProcessRegistration, job)
-	if differs != "" && record.Lock {
-		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
-			"`%s` is the name of a lock: submit the job with another ID, and give the names of locks a prefix, such as `locks/`", job.ID)
-	}
 	if differs != "" {
 		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
 			"a different job `%s` already exists: %s; submit this one with another ID", job.ID, differs)
@@ -71,6 +71,11 @@ func register(ctx context.Context, r registry.Registry, job *registry.ProcessReg
 		err = nil
 	}
 	return Submitted{ProcessRecord: record}, err
+}
+
+// NamesLock reports whether a call with [registry.WithoutLocks] was rejected because it names a lock.
+func NamesLock(err error) bool {
+	return registry.CodeOf(err) == registry.CodeInvalidArgument && registry.AsError(err).Fields.Field == rules.FieldLock
 }
 
 // DeclareEventTypes adds the event types that a job of an older version, or of another client, lacks.

@@ -56,7 +56,7 @@ func csvRow(r *registry.ProcessRecord) []string {
 	}
 	row := []string{
 		r.ID, r.Identity.Kind, r.Status.State.String(), csvTime(r.CreatedAtMs), csvTime(r.EndedAtMs), ui.Number(r.Runs.Attempts), ui.Number(r.Runs.Failures),
-		rules.FailureCode(r), message, jobtext.CauseID(r), ui.JSON(labels),
+		jobtext.FailureCode(r), message, jobtext.CauseID(r), ui.JSON(labels),
 	}
 	for i, cell := range row {
 		row[i] = formulaStart.ReplaceAllString(ui.OneLine(rules.CutText(cell, maxCellBytes)), "$1'$2")

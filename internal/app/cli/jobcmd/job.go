@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/submitcmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -26,7 +27,8 @@ func Job(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	return cmdline.Noun("job", "Submit, signal, inspect, cancel and repair jobs",
 		`A job is a process that was submitted through the job API or created by a cron schedule.
 Except for submit, signal, questions, answer, logs, value, budget and check, these commands are shared
-with "holdfast process" and do not distinguish jobs from other processes: lists and filters match both.`,
+with "holdfast process" and do not distinguish jobs from other processes: lists and filters match both.
+Only locks are left out: see "holdfast lock".`,
 		`  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job list --stuck
   holdfast job history order-17
@@ -50,7 +52,7 @@ func Shared(term *ui.Terminal, conn *remote.Connector, n cmdline.Subject) []*cob
 
 const statusHelp = `An unfinished {job} is queued (ready for a worker), running, waiting (for a time, a signal, a
 child, a limit or a budget) or backing off (before a retry). For --status and in the JSON field
-status, all four are running, and so is a held or free lock: see "lock list".`
+status, all four are running.`
 
 func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 	return &cobra.Command{
@@ -106,6 +108,11 @@ means an error: the {job} is unknown, was pruned meanwhile, or did not finish in
 
 // awaitOutput waits for a process to finish, and returns its output with the whole result.
 func awaitOutput(ctx context.Context, s remote.Server, w remote.Streams, id string) (output registry.ProcessAwaitOutput, err error) {
+	if registry.OptionsFrom(ctx).WithoutLocks { // a watch has no call options, and would wait for a lock
+		if _, err := s.GetProcess(ctx, id); jobs.NamesLock(err) {
+			return output, err
+		}
+	}
 	end, err := remote.AwaitEnd(ctx, w, id)
 	if err != nil {
 		return output, err

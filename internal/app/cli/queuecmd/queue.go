@@ -23,7 +23,7 @@ func Queue(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
 		Short: "Show queue depth by job kind; pause or resume a kind",
-		Long: `Counts unfinished processes by kind:
+		Long: `Counts unfinished processes, except locks, by kind:
 
   QUEUED     can be dispatched now; in JSON, ready
   RUNNING    leased to a worker
@@ -32,10 +32,7 @@ func Queue(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
   THROTTLED  waiting only because of a limit or a pause
 
 "job list --stuck" lists the failing ones, and "job get" shows the step and the error.
-Kinds that no worker has asked for are named below the table. The table ends after 1,000 kinds.
-
-Locks are counted below the table. In JSON, running includes locks, and failing includes
-failing_locks, whose last holder has lost its lease.`,
+Kinds that no worker has asked for are named below the table. The table ends after 1,000 kinds.`,
 		Example: "  holdfast queue\n  holdfast queue --output json\n  holdfast queue pause email",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
@@ -50,10 +47,6 @@ failing_locks, whose last holder has lost its lease.`,
 			}
 			return g.term.Emit(counts, func(t *ui.Table) {
 				defer pauseLines(ctx, t, s, answer.ClockMs)
-				counts, locks, held := splitOffLocks(counts)
-				if locks > 0 {
-					defer t.Line(fmt.Sprintf("locks: %d held, %d free; to list them: %s lock list", held, locks-held, g.term.Program))
-				}
 				if len(counts) == 0 {
 					t.Line("the queue is empty")
 					return
@@ -72,14 +65,4 @@ failing_locks, whose last holder has lost its lease.`,
 	}
 	cmd.AddCommand(g.queuePause(), g.queueResume())
 	return cmd
-}
-
-// splitOffLocks returns the counts without the locks, and without the kinds that have nothing else.
-func splitOffLocks(counts []registry.WorkCount) (jobs []registry.WorkCount, locks, held uint64) {
-	for _, c := range counts {
-		if c.Ready+c.Running+c.Waiting > 0 {
-			jobs = append(jobs, c)
-		}
-	}
-	return jobs, locks, held
 }
