@@ -2,7 +2,10 @@
 
 import json
 import os
+import platform
+import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -58,3 +61,15 @@ def test_a_real_process_is_dead_only_once_it_is_reaped():
         os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
         assert not liveness.is_dead(holder, own)
     assert liveness.is_dead(holder, own)
+
+
+@pytest.mark.skipif(not shutil.which(f"qemu-{platform.machine()}"), reason="needs qemu-user")
+def test_an_emulated_process_reports_its_real_start_time():
+    code = (
+        "import runpy, sys; liveness = runpy.run_path(sys.argv[1]);"
+        "print(liveness['own']()['process_start'], flush=True); sys.stdin.read()"
+    )
+    command = [f"qemu-{platform.machine()}", sys.executable, "-c", code, liveness.__file__]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
+        reported = child.stdout.readline().strip()
+        assert reported == Path(f"/proc/{child.pid}/stat").read_bytes().split()[21]

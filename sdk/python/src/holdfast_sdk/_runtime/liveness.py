@@ -110,8 +110,10 @@ class Host:
         raise OSError("the host has neither a machine ID nor a hostname")
 
     def _start_of(self, pid: int) -> str:
+        # The main thread has the same start time, and qemu-user fakes only the process's own file.
+        line = self._read(f"proc/{pid}/task/{pid}/stat")
         # The command name is in parentheses, and can contain anything.
-        _, name_end, rest = self._read(f"proc/{pid}/stat").rpartition(b") ")
+        _, name_end, rest = line.rpartition(b") ")
         fields = rest.split()
         if not name_end or len(fields) <= _START_AFTER_NAME:
             raise OSError(f"the stat line of process {pid} is malformed")
