@@ -4,6 +4,7 @@ import asyncio
 import os
 import sys
 import threading
+from collections.abc import Iterator
 
 from holdfast_sdk import Holdfast, LockLostError, SyncRun, Worker
 from holdfast_sdk._runtime import liveness
@@ -20,7 +21,8 @@ def hold() -> None:
     """Holds a lock and the second slot of a semaphore, in a thread that must not delay the exit."""
 
     def block() -> None:
-        with app.lock(name, reclaim=True), app.lock(name, slots=2, ttl=600, reclaim=True):
+        slot = app.lock(f"{name}/pool", slots=2, ttl=600, reclaim=True)
+        with app.lock(name, reclaim=True), slot:
             say("held")
             threading.Event().wait()
 
@@ -53,6 +55,38 @@ def fork() -> None:
     except LockLostError as error:
         with app.lock(f"{name}/child"):
             say("child", "forked" in str(error), parent is None or liveness.own() != parent)
+
+
+async def crowd() -> None:
+    """Lets many tasks wait for one lock, and prints how many descriptors that has opened."""
+
+    async def take() -> None:
+        async with app.lock(name):
+            pass
+
+    await asyncio.gather(*(take() for _ in range(500)))
+    say(len(os.listdir("/dev/fd")))
+
+
+async def release_many() -> None:
+    """Like `crowd`, for blocks that hold different locks and all end at once."""
+    all_held = asyncio.Barrier(500)
+
+    async def take(number: int) -> None:
+        async with app.lock(f"{name}/{number}", ttl=600):
+            await all_held.wait()
+
+    await asyncio.gather(*map(take, range(all_held.parties)))
+    say(len(os.listdir("/dev/fd")))
+
+
+def exit_inside_a_generator() -> None:
+    def rows() -> Iterator[None]:
+        with app.lock(name):
+            yield
+
+    globals()["abandoned"] = abandoned = rows()
+    next(abandoned)
 
 
 def work() -> None:

@@ -1,19 +1,22 @@
 """Distributed locks, on real nodes. Spec 20."""
 
 import asyncio
+import contextlib
+import contextvars
 import json
 import pickle
 import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from support import Nodes, error, eventually, forever, lock_program, proxy
 
 from holdfast_sdk import ClusterError, Holdfast, LockBusyError, LockLostError
 from holdfast_sdk._client import locks
-from holdfast_sdk._leasing import lock_holder, lock_wait
+from holdfast_sdk._leasing import lock_holder, lock_queue, lock_wait
 from holdfast_sdk._runtime import io
 from holdfast_sdk.testing import Cluster
 
@@ -129,6 +132,90 @@ def test_an_invalid_option_is_rejected(app, options, problem):
         app.lock("locks/unused", **options)
 
 
+@pytest.mark.parametrize(
+    ("outer", "inner"), [([None], None), ([2], None), ([None], 2), ([2, 2], 2), ([2, 3], 3)]
+)
+def test_an_unlimited_wait_for_oneself_is_an_error(cluster, app, name, outer, inner):
+    async def main():
+        async with contextlib.AsyncExitStack() as stack:
+            for slots in outer:
+                await stack.enter_async_context(app.lock(name, slots=slots))
+            with pytest.raises(RuntimeError, match=f"`{name}` is already held by this task"):
+                await app.lock(name, slots=inner).__aenter__()
+
+    asyncio.run(main())
+    with contextlib.ExitStack() as stack:
+        for slots in outer:
+            stack.enter_context(app.lock(name, slots=slots))
+        with pytest.raises(RuntimeError, match="already held by this thread"):
+            take(Holdfast(cluster.urls), name, slots=inner)
+    take(app, name, slots=inner)
+
+
+def test_a_task_that_a_block_starts_waits_for_its_turn(app, name):
+    async def child():
+        async with app.lock(name):
+            pass
+
+    async def main():
+        async with app.lock(name):
+            waiting = asyncio.create_task(child())
+            await asyncio.to_thread(await_waiters, app, name, 1)
+        await waiting
+
+    asyncio.run(main())
+
+
+def test_requests_that_share_a_pooled_thread_wait_for_each_other(app, name):
+    first = app.lock(name)
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(contextvars.copy_context().run, first.__enter__).result()
+        second = thread.submit(contextvars.copy_context().run, take, app, name)
+        await_waiters(app, name, 1)
+        first.__exit__(None, None, None)
+        assert second.result() > first.fencing_token
+
+
+def test_a_block_may_take_its_name_on_another_cluster_or_after_a_loss(app, name):
+    with Cluster() as other:
+        lock = app.lock(name).__enter__()
+        take(Holdfast(other.urls), name)
+    revoke(app, name)
+    lock._holder._loss = "of the test"
+    take(app, name)
+    with pytest.raises(LockLostError):
+        lock.__exit__(None, None, None)
+
+
+def test_a_signal_handler_cannot_queue_behind_the_wait_that_it_interrupts(app, name):
+    def interrupt():
+        await_waiters(app, name, 2)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    original = signal.signal(signal.SIGUSR1, lambda *_: take(app, name))
+    with ThreadPoolExecutor(3) as threads:
+        holder = threads.submit(app.lock(name).__enter__).result()
+        threads.submit(contextvars.Context().run, take, app, name)
+        threads.submit(interrupt)
+        try:
+            with pytest.raises(RuntimeError, match="already held by this thread"):
+                take(app, name)
+        finally:
+            signal.signal(signal.SIGUSR1, original)
+            holder.__exit__(None, None, None)
+
+
+def test_a_token_for_other_kinds_gets_the_error_of_the_cluster(connect, kind, name):
+    app = connect(kind)
+    claim = {"owner": {"owner_id": "a", "incarnation_id": "b"}, "ttl_ms": 1000}
+    with pytest.raises(ClusterError) as direct:
+        call(app, "AcquireLock", name=name, register=True, temporary=True, **claim)
+    with pytest.raises(ClusterError) as caught:
+        take(app, name)
+    assert direct.value.message in str(caught.value)
+    take(app, name, kind=kind)
+
+
 def test_a_lock_serves_one_block(app, name):
     lock = app.lock(name)
     with pytest.raises(RuntimeError, match="was not acquired"):
@@ -137,6 +224,17 @@ def test_a_lock_serves_one_block(app, name):
         with pytest.raises(RuntimeError, match="has been used"), lock:
             pass
         lock.check()
+
+
+def test_a_lock_is_no_job(app, kind, name):
+    take(app, f"{name}/free", kind=kind, temporary=False)
+    with app.lock(name, kind=kind):
+        assert not list(app.sync.jobs(kind=kind))
+        assert not list(app.sync.jobs(kind=kind, order="newest"))
+        assert kind not in app.sync.queues()
+        for use in app.sync.get, app.sync.cancel, app.sync.restart:
+            with pytest.raises(ClusterError, match="lease release --force"):
+                use(name)
 
 
 def test_the_id_of_a_job_is_rejected(app, kind):
@@ -341,6 +439,135 @@ def test_a_loss_does_not_swallow_another_cancellation(app, name):
 
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(main())
+
+
+# Covers G7.
+def test_a_block_is_canceled_although_the_io_thread_is_stuck(app, name, monkeypatch):
+    monkeypatch.setattr(lock_holder, "_LOST_RELEASE_SECONDS", 0.01)
+    resume = threading.Event()
+
+    async def main():
+        async with asyncio.timeout(20), app.lock(name, ttl=1.5):
+            io.soon(lambda: resume.wait(30))
+            await forever()
+
+    try:
+        with pytest.raises(LockLostError, match="not renewed in time"):
+            asyncio.run(main())
+    finally:
+        resume.set()
+
+
+def test_a_finalizer_on_the_io_thread_releases_its_lock_and_waits_for_nothing(app, kind, name):
+    errors = []
+
+    def rows():
+        with app.lock(name, ttl=FOREVER):
+            try:
+                yield
+            finally:
+                with pytest.raises(RuntimeError, match="close the object explicitly") as caught:
+                    app.sync.submit(kind, None)
+                errors.append(caught.value)
+
+    garbage = [rows()]
+    next(garbage[0])
+    io.soon(garbage.clear)
+    eventually(lambda: not held(app, name))
+    assert errors
+
+
+def test_a_call_of_a_run_does_not_block_the_io_thread(app, kind, result):
+    @app.job(kind)
+    def job(run, _):
+        async def finalize():
+            run.step("late", int)
+
+        with pytest.raises(RuntimeError, match="close the object explicitly"):
+            io.block_on(finalize())
+
+    result(job, attempts=1)
+
+
+def test_a_generator_that_holds_a_lock_does_not_prevent_an_exit(cluster, name):
+    with lock_program("exit_inside_a_generator", cluster.urls[0], name) as program:
+        assert program.communicate(timeout=60) == ("", "")
+
+
+@pytest.mark.parametrize("crowd", ["crowd", "release_many"])
+def test_many_blocks_share_few_descriptors(cluster, app, name, crowd):
+    with lock_program(crowd, cluster.urls[0], name) as program:
+        descriptors, errors = program.communicate()
+    assert not errors
+    assert int(descriptors) < 350
+    assert not held(app, name)
+
+
+# Covers G26.
+def test_waiters_that_pause_keep_their_order_among_other_clients(cluster, app, name, monkeypatch):
+    monkeypatch.setattr(lock_queue, "_ACTIVE_WAITERS", 2)
+    clients, order = [app, app, app, Holdfast(cluster.urls)] * 2, []
+
+    def queue():
+        return [waiter.owner for waiter in status(app, name).waiters]
+
+    async def wait(lock, number):
+        async with lock:
+            order.append(number)
+            if number < len(clients) - 1:
+                await asyncio.to_thread(eventually, lambda: str(number + 1) in queue())
+
+    def await_place(lock):
+        eventually(lambda: lock._holder and lock._holder.waiter._place)
+
+    async def main():
+        async with asyncio.TaskGroup() as tasks, app.lock(name):
+            for number, client in enumerate(clients):
+                lock = client.lock(name, owner=str(number), ttl=15)
+                tasks.create_task(wait(lock, number))
+                await asyncio.to_thread(await_place, lock)
+            await asyncio.to_thread(eventually, lambda: queue() == ["0", "1", "3", "7"])
+            with pytest.raises(LockBusyError):
+                await app.lock(name, max_wait=0.05).__aenter__()
+
+    asyncio.run(main())
+    assert order == [*range(len(clients))]
+
+
+def test_a_caller_waits_while_its_release_queues_behind_successful_ones(app, name, monkeypatch):
+    clock = SimpleNamespace(released_at=0)
+    monkeypatch.setattr(lock_holder, "now", lambda: clock.released_at)
+    holder = lock_holder.Holder(app._registry(), app.lock(name)._request, print)
+    holder._shared = clock
+    timeouts = holder.release_timeouts()
+    for clock.released_at in 0, 10, 20:
+        assert next(timeouts) == 5
+    holder._release_sent_at, clock.released_at = 21, 30
+    assert not list(timeouts)
+
+
+@pytest.mark.parametrize("max_wait", [None, 60])
+def test_a_late_grant_whose_renewal_fails_starts_no_block(
+    cluster, app, name, max_wait, monkeypatch
+):
+    calls, incarnations = [], set()
+
+    def delay_grant(method, request, _):
+        if method == "AcquireLock":
+            monkeypatch.setattr(lock_wait, "now", lambda: io.now() + FOREVER / 3)
+            incarnations.add(json.loads(request)["owner"]["incarnation_id"])
+
+    def fail_renewal(method, _):
+        calls.append(method)
+        return method == "RenewProcessLease" and error(409, "LeaseExpired")
+
+    outcome = pytest.raises(ClusterError) if max_wait else contextlib.nullcontext()
+    with proxy(cluster.urls[0], delay_grant, fail_renewal) as url, outcome:
+        take(Holdfast(url), name, ttl=FOREVER, max_wait=max_wait)
+    again = [] if max_wait else ["AcquireLock"]
+    assert calls[1:] == ["AcquireLock", "RenewProcessLease", *again, "CompleteProcessLease"]
+    assert len(incarnations) == 1
+    assert not held(app, name)
 
 
 def test_a_blocked_event_loop_keeps_the_lock(app, name):

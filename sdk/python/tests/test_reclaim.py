@@ -13,8 +13,10 @@ pytestmark = needs_linux
 
 
 def test_the_locks_of_a_killed_holder_go_to_its_waiters(cluster, app, kind):
-    def take(**options):
-        with app.lock(kind, reclaim=True, **options) as lock:
+    pool = f"{kind}/pool"
+
+    def take(name, **options):
+        with app.lock(name, reclaim=True, **options) as lock:
             return lock.slot
 
     def waiters():
@@ -23,13 +25,16 @@ def test_the_locks_of_a_killed_holder_go_to_its_waiters(cluster, app, kind):
     # This live holder's slot expires first, so the cluster names it to the waiter.
     with (
         ThreadPoolExecutor(2) as threads,
-        app.lock(kind, slots=2, reclaim=True),
+        app.lock(pool, slots=2, reclaim=True),
         lock_program("hold", cluster.urls[0], kind) as holder,
     ):
         assert holder.stdout.readline() == "held\n"
         with pytest.raises(LockBusyError):
-            take(max_wait=0)
-        waiting = [threads.submit(take, max_wait=15, slots=slots) for slots in (None, 2)]
+            take(kind, max_wait=0)
+        waiting = [
+            threads.submit(take, kind, max_wait=15),
+            threads.submit(take, pool, max_wait=15, slots=2),
+        ]
         eventually(lambda: waiters() == [1, 1, 1])
         holder.kill()
         holder.wait()

@@ -1,4 +1,4 @@
-"""Runs the Django and FastAPI examples as their users would, each in its own processes."""
+"""Runs web applications as their users would, each in its own processes."""
 
 import contextlib
 import http.server
@@ -18,6 +18,7 @@ from support import eventually, warnings_of
 
 EXAMPLES = Path(__file__).parents[3] / "examples/python"
 MANAGE = EXAMPLES / "django_bank/manage.py"
+DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 TEST_CASE = """
 from django.db import connection
@@ -42,6 +43,57 @@ class Tests(TestCase):
 
 class LaterTests(Tests):
     "Its transaction begins after a worker has started to follow them."
+"""
+
+GEVENT_APP = """
+import gevent.monkey, json
+from holdfast_sdk import Holdfast
+
+app, blocking_sleep = Holdfast(), gevent.monkey.get_original("time", "sleep")
+
+
+def wsgi(environ, start_response):
+    name = environ["PATH_INFO"][1:]
+
+    def block():
+        with app.lock(f"locks/{name}", ttl=1.5):
+            blocking_sleep(1.6)  # like a database driver that gevent cannot patch
+        return "kept"
+
+    def submit():
+        return app.sync.submit(name, None).state
+
+    calls = [gevent.spawn(call) for call in (submit, submit, block)]
+    start_response("200 OK", [])
+    return [json.dumps([call.get() for call in calls]).encode()]
+"""
+
+DOWNLOADS_APP = """
+import gc, time
+from fastapi import FastAPI
+from fastapi.responses import StreamingResponse
+from holdfast_sdk import Holdfast
+from holdfast_sdk._runtime import io
+
+api, app = FastAPI(), Holdfast()
+gc.disable()  # or chance would decide which thread collects the abandoned generators
+
+
+@api.get("/rows/{name}")
+def download(name: str):
+    def rows():
+        with app.lock(f"locks/{name}", ttl=600):
+            while True:
+                yield "row\\n"
+                time.sleep(0.01)
+
+    return StreamingResponse(rows())
+
+
+@api.post("/collect")
+def collect():
+    io.soon(gc.collect)
+    return [lock.name for lock in app.sync.list_locks(held=True)]
 """
 
 
@@ -88,8 +140,7 @@ def await_address(server):
 
 def request(method, url, body=None, content_type="application/x-www-form-urlencoded"):
     message = urllib.request.Request(url, body, {"Content-Type": content_type}, method=method)
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with direct.open(message) as response:
+    with DIRECT.open(message, timeout=60) as response:
         return json.load(response)
 
 
@@ -157,3 +208,24 @@ def test_fastapi_drains_its_worker_and_exits_on_sigterm(app, kind, python, recei
     assert "Application shutdown complete" in assert_exits(server, -signal.SIGTERM)
     assert app.sync.result(f"webhook-{kind}", timeout=20) == 204
     assert receiver.bodies == [{"text": "hello"}]
+
+
+def test_fastapi_releases_the_locks_of_aborted_downloads(kind, python, tmp_path):
+    (tmp_path / "downloads.py").write_text(DOWNLOADS_APP)
+    address = await_address(python("-m", "uvicorn", "--port", "0", "downloads:api"))
+    for number in range(5):
+        with DIRECT.open(f"{address}/rows/{kind}-{number}") as download:
+            assert download.readline() == b"row\n"
+    eventually(lambda: kind not in str(request("POST", f"{address}/collect")))
+
+
+def test_gunicorn_with_gevent_makes_first_calls_and_keeps_a_lock(kind, python, tmp_path):
+    (tmp_path / "green.py").write_text(GEVENT_APP)
+    options = "--worker-class", "gevent", "--bind", "127.0.0.1:0", "--no-control-socket"
+    server = python("-m", "gunicorn", *options, "--preload", "green:wsgi")
+    try:
+        outcomes = request("GET", f"{await_address(server)}/{kind}")
+        assert outcomes == ["running", "running", "kept"]
+    finally:
+        server.send_signal(signal.SIGQUIT)  # a kill would leave its worker behind
+        server.wait()

@@ -295,8 +295,9 @@ class Client:
         """Returns a distributed lock, which `async with` or `with` waits for and holds.
 
         Waiters get it in the order of their arrival, and keep waiting during an outage. It also
-        excludes the other tasks and threads of this program, and is not reentrant. Locks and jobs
-        share one set of IDs, so give the name a prefix, such as "locks/".
+        excludes the other tasks and threads of this program. It is not reentrant: a task or thread
+        that would wait for itself without `max_wait` gets a RuntimeError. Locks and jobs share one
+        set of IDs, so give the name a prefix, such as "locks/".
         """
         return Lock(self._registry, name, options)
 

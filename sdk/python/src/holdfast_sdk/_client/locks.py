@@ -6,7 +6,9 @@ import dataclasses
 import math
 import socket
 import sys
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Self, TypedDict
@@ -28,6 +30,9 @@ _OBSERVE_MS = 25_000
 """It is below the idle timeout of common proxies."""
 _CLEANUP_SECONDS = 5
 
+_entered: ContextVar[tuple[Lock, ...]] = ContextVar("holdfast_locks", default=())
+"""The context tells apart the requests that a web framework serves on one pooled thread."""
+
 
 class LockOptions(TypedDict, total=False):
     """The options of `lock`."""
@@ -41,7 +46,10 @@ class LockOptions(TypedDict, total=False):
     kind: str | None
     """The kind of a lock that is created, for a token that is restricted to kinds."""
     slots: int | None
-    """Makes it a semaphore with up to 256 holders. Fencing tokens compare only within a slot."""
+    """Makes it a semaphore with up to 256 holders. Fencing tokens compare only within a slot.
+
+    The name then has at most this many holders, whatever number its other users ask for.
+    """
     temporary: bool
     """Unless it is False, a lock that is created is deleted once it has been free for 10 s."""
     reclaim: bool
@@ -89,6 +97,9 @@ class Lock:
         self._lease: Message = {}
         self._task: asyncio.Task[Any] | None = None
         """It runs the `async with` block."""
+        self._user: object = None
+        """The task or thread that has entered the block, until the block ends."""
+        self._timer: asyncio.TimerHandle | None = None
         self._interrupted = False
         self._earlier_cancels = 0
 
@@ -164,11 +175,14 @@ class Lock:
         if self._task:
             self._task.add_done_callback(self._warn_of_ended_task)
             self._earlier_cancels = self._task.cancelling()
+            self._watch_clock(holder)
         return self
 
     async def __aexit__(self, _type: object, error: BaseException | None, /, *_: object) -> None:
         task, self._task = self._task, None
         only_interrupted = self._interrupted
+        if self._timer:
+            self._timer.cancel()
         if task:
             task.remove_done_callback(self._warn_of_ended_task)
         if task and self._interrupted:
@@ -188,9 +202,17 @@ class Lock:
         if error is None or isinstance(error, Exception):
             self.check()
 
+    def _watch_clock(self, holder: Holder) -> None:
+        """Runs on the block's own loop, and so notices a loss even if the I/O thread is stuck."""
+        if holder.loss():
+            self._interrupt()
+        else:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(holder.next_check(), self._watch_clock, holder)
+
     def _interrupt(self) -> None:
         """Cancels only once, because another cancellation would abort the block's cleanup."""
-        if self._task:
+        if self._task and not self._interrupted:
             self._interrupted = self._task.cancel()
             self._task.get_loop().call_later(_CLEANUP_SECONDS, self._report_running_block)
 
@@ -215,18 +237,50 @@ class Lock:
         sys.audit("holdfast.lock")  # for the guards of workflows
         if self._holder:
             raise RuntimeError(f"this Lock has been used: call lock({self.name!r}) for each block")
-        self._holder = Holder(self._registry(), self._request, on_loss)
+        task = asyncio.current_task() if asyncio._get_running_loop() else None
+        user = task or threading.current_thread()
+        entered = [lock for lock in _entered.get() if lock._user is user]
+        if self._request.max_wait == math.inf and self._is_blocked_by(entered):
+            raise RuntimeError(
+                f"lock `{self.name}` is already held by this {'task' if task else 'thread'}, which "
+                "would wait for itself forever: a lock is not reentrant, so pass the held lock "
+                "down, or set max_wait"
+            )
+        self._holder, self._user = Holder(self._registry(), self._request, on_loss), user
+        _entered.set((*entered, self))
         return self._holder
 
+    def _is_blocked_by(self, entered: list[Lock]) -> bool:
+        """A lock without a lease counts too: a signal handler has interrupted its wait."""
+        held = [
+            lock
+            for lock in entered
+            if lock._request.name == self._request.name
+            and lock._registry().transport.same_cluster(self._registry().transport)
+            and not (lock._lease and lock._holder and lock._holder.loss())
+        ]
+        return len(held) >= min(lock._request.slots or 1 for lock in (self, *held))
+
     def _end(self) -> None:
-        """Waits for the release, because the program may be about to exit."""
-        if self._holder and (release := self._holder.end()):
-            release.result()
+        """Waits for the release if it can, because the program may be about to exit."""
+        self._user = None
+        if self._holder and self._holder.end():
+            release = io.BlockingCall(self._holder.release())
+            for timeout in self._holder.release_timeouts():
+                if not io.can_block() or release.wait(timeout):
+                    return
 
     async def _end_async(self) -> None:
-        if self._holder and (release := self._holder.end()):
+        self._user = None
+        if not asyncio._get_running_loop():  # the garbage collector is closing the coroutine
+            self._end()
+        elif self._holder and self._holder.end():
+            release = io.future_of(self._holder.release())
             with anyio_shield():
-                await asyncio.shield(asyncio.wrap_future(release))
+                for timeout in self._holder.release_timeouts():
+                    await asyncio.wait([release], timeout=timeout)
+                    if release.done():
+                        return
 
 
 @dataclass(frozen=True)
@@ -251,7 +305,7 @@ class LockStatus:
     expires_at: datetime | None = None
     waiter_count: int = 0
     waiters: Sequence[LockWaiter] = ()
-    """The first ten. A slot has those of its semaphore."""
+    """The first ten. A lock and the slots of its name have the same waiters."""
 
 
 def _status_of(lock: Message) -> LockStatus:

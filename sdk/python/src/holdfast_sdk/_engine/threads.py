@@ -1,13 +1,12 @@
 """Lets the thread of a sync function call back into the worker's event loop."""
 
 import asyncio
-import queue
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from .._runtime.threads import Inbox, adopt_asgiref_locals, current_inbox, waiting_tasks
+from .._runtime.threads import adopt_asgiref_locals, current_inbox, new_inbox, waiting_tasks
 from .tasks import Tasks
 
 
@@ -38,7 +37,7 @@ def on_loop[T](
     loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Awaitable[T]]
 ) -> T:
     """Makes a call on the event loop, and runs its sync steps in this thread until it returns."""
-    inbox: Inbox = queue.SimpleQueue()
+    inbox = new_inbox()
     thread = threading.get_ident()
     owner = waiting_tasks.get(thread)
     outcome: list[Any] = [None, asyncio.CancelledError("the worker has stopped")]

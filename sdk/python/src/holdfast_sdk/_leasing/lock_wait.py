@@ -14,12 +14,15 @@ from .._runtime.io import log, now
 from .._transport.registry import Listing, Registry
 from .._transport.transport import REQUEST_SECONDS, TRANSIENT, Transport
 from .._values.codec import Message, dumps, milliseconds
+from .lock_queue import LocalQueue
 
 RETRY_SECONDS = 0.25
 _RETRIED = (*TRANSIENT, "LeaseExpired")
 """The last means that a grant has arrived too late to be renewed."""
 _CALL_WAIT_SECONDS = 2
 _RECLAIM_WAIT_SECONDS = 0.25
+_OVERTIME_SECONDS = 30
+"""How long the last call of a limited wait may queue for a connection."""
 # A session expires 15 minutes after its last write, and a waiter that noticed this only when its
 # turn came could lose that turn.
 _SESSION_SECONDS = 600
@@ -49,7 +52,14 @@ class Shared:
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self.idle_sessions: list[_Session] = []
-        self.releases: set[asyncio.Task[None]] = set()
+        self.queues = weakref.WeakValueDictionary[tuple[str, int], LocalQueue]()
+        # Each sort of call has its own limit on connections, so that none delays another.
+        self.long_polls = asyncio.Semaphore(128)
+        self.first_polls = asyncio.Semaphore(32)
+        self.later_polls = asyncio.Semaphore(32)
+        self.renewals = asyncio.Semaphore(64)
+        self.releases = asyncio.Semaphore(64)
+        self.released_at = -math.inf
         self.retrying = asyncio.Lock()
         """Many failed releases must cost an unavailable cluster no more than one."""
 
@@ -76,6 +86,7 @@ class Waiter:
             self._owner["liveness"] = own
         self._deadline = now() + request.max_wait
         self._place = 0
+        self._near_front = asyncio.Event()
         self._session: _Session | None = None
         self._in_doubt = False
         """A claim has had no definite response, so it may have been applied, or still be."""
@@ -89,13 +100,22 @@ class Waiter:
 
     async def wait(self) -> None:
         """Returns once there is a `lease`. It outlasts an outage."""
+        queues = shared_by(self._transport).queues
+        queue = queues.setdefault((self.name, self._request.slots), LocalQueue())
+        try:
+            await self._wait_in(queue)
+        finally:
+            queue.leave(self._near_front)
+
+    async def _wait_in(self, queue: LocalQueue) -> None:
         failing = False
         while True:
             try:
-                if await self._try():
-                    self._return_session()
+                delay = await self._try(queue)
+                if delay is None:
                     return
                 failing = False
+                await queue.pause(self._near_front, self._place, delay, self._left())
             except ClusterError as error:
                 if error.code == "SessionExpired":
                     continue  # with the same incarnation, which finds any earlier grant
@@ -109,10 +129,28 @@ class Waiter:
     def _left(self) -> float:
         return max(0, self._deadline - now())
 
-    async def _try(self) -> bool:
-        request = self._request
+    async def _try(self, queue: LocalQueue) -> float | None:
+        """Returns the delay before the next try, or None once there is a lease."""
+        shared = shared_by(self._transport)
         longest = _RECLAIM_WAIT_SECONDS if "liveness" in self._owner else _CALL_WAIT_SECONDS
-        wait = min(longest, request.ttl / 3)
+        connections, wait = shared.long_polls, min(longest, self._request.ttl / 3)
+        # A newcomer must not overtake those that have yet to ask for their places.
+        is_far_back = not self._place and (queue.is_long() or shared.first_polls.locked())
+        if is_far_back or connections.locked():
+            connections, wait = shared.later_polls if self._place else shared.first_polls, 0
+        try:
+            await asyncio.wait_for(connections.acquire(), self._left() + _OVERTIME_SECONDS)
+        except TimeoutError:
+            reason = "earlier calls for locks still occupy this client's connections: try again"
+            raise ClusterError("Unavailable", reason, definite=True) from None
+        try:
+            return await self._acquire(wait)
+        finally:
+            self._return_session()
+            connections.release()
+
+    async def _acquire(self, wait: float) -> float | None:
+        request = self._request
 
         def build() -> Message:
             return {
@@ -132,21 +170,21 @@ class Waiter:
             self.lease, self.sent_at = lease, sent_at
             if now() >= sent_at + request.ttl / 3:  # the response was late
                 self.sent_at = await self.renew()
-            return True
+            return None
         holder = outcome.get("holder")
         if holder and await self._reclaim(holder):
-            return False  # the next call returns the lease, and gives up the place
+            return await self._acquire(wait)  # it returns the lease, and gives up the place
         if not self._left():
             raise LockBusyError(request.name, holder["owner"]["owner_id"] if holder else None)
-        await asyncio.sleep(min(outcome["retry_after_ms"] / 1000, self._left()))
-        return False
+        return float(outcome["retry_after_ms"]) / 1000
 
     async def renew(self) -> float:
         """Returns when the renewal was first sent."""
-        sent_at, ttl = now(), self._request.ttl
-        request = {"lease": self.lease, "ttl_ms": milliseconds(ttl)}
-        # A node that hangs must leave time to renew through another.
-        await self._transport.call("RenewProcessLease", request, min(REQUEST_SECONDS, ttl / 4))
+        async with shared_by(self._transport).renewals:
+            sent_at, ttl = now(), self._request.ttl
+            request = {"lease": self.lease, "ttl_ms": milliseconds(ttl)}
+            # A node that hangs must leave time to renew through another.
+            await self._transport.call("RenewProcessLease", request, min(REQUEST_SECONDS, ttl / 4))
         return sent_at
 
     async def _claim(
@@ -228,9 +266,11 @@ class Waiter:
         self._slots = leases
         return list(leases.values())
 
+    def may_hold(self) -> bool:
+        return self._in_doubt or bool(self.lease)
+
     async def release(self) -> None:
         """Releases any lease of this incarnation. It can be repeated after an error."""
-        self._return_session()
         await self._close_session()
         for lease in await self._find_grants() if self._in_doubt else filter(None, [self.lease]):
             completion = {key: lease[key] for key in ("process_id", "lease_token")}

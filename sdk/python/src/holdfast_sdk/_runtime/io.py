@@ -62,22 +62,30 @@ def run_in_new_thread[T](
     return asyncio.wrap_future(future, loop=loop)
 
 
+def _unpatched(name: str) -> Any:
+    """With gevent's `_thread`, any blocking call of the program would stop the renewals."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey.get_original("_thread", name) if monkey else getattr(threads, name)
+
+
 class _Thread:
+    loop: asyncio.AbstractEventLoop
+
     def __init__(self) -> None:
-        # A forked child would share an epoll instance with its parent, and could corrupt it.
-        selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
-        self._select, selector.select = selector.select, self._select_unseen
         self._other_loop: asyncio.AbstractEventLoop | None = None
-        loop: Any = asyncio.SelectorEventLoop(selector)
-        loop.run_in_executor = lambda _, *call: run_in_new_thread(loop, *call)
-        self.loop: asyncio.AbstractEventLoop = loop
         self.session: aiohttp.ClientSession | None = None
         self._inbox: deque[Callable[[], object]] = deque()
         self._reads = 0
         self._woken_for = -1
         self._outboxes: dict[asyncio.AbstractEventLoop, list[Callable[[], None]]] = {}
-        self.thread = threading.Thread(target=self._run, name="holdfast-io", daemon=True)
-        self.thread.start()
+        self.get_ident: Callable[[], int] = _unpatched("get_ident")
+        self._error: Exception | None = None
+        self._starting = _unpatched("allocate_lock")()
+        self._starting.acquire()
+        self.ident: int = _unpatched("start_new_thread")(self._run, ())
+        self._starting.acquire()
+        if self._error:
+            raise self._error
 
     def post(self, callback: Callable[[], object], *, after_turn: bool = False) -> None:
         """Wakes the thread once for a burst, since each wake-up gives away the caller's GIL."""
@@ -111,15 +119,30 @@ class _Thread:
             loop.call_soon_threadsafe(lambda: [callback() for callback in callbacks])
 
     def _run(self) -> None:
+        """Creates the loop too, because gevent binds a selector to the thread that creates it."""
+        try:
+            threading.current_thread().name = "holdfast-io"
+            # A forked child would share an epoll instance with its parent, and could corrupt it.
+            selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
+            self._select, selector.select = selector.select, self._select_unseen
+            loop: Any = asyncio.SelectorEventLoop(selector)
+            loop.run_in_executor = lambda _, *call: run_in_new_thread(loop, *call)
+            self.loop = loop
+        except Exception as error:
+            self._error = error
+            return
+        finally:
+            self._starting.release()
         self._other_loop = asyncio._get_running_loop()
         asyncio._set_running_loop(None)
         self.loop.run_forever()
+        self.loop.close()
 
     def _select_unseen(self, timeout: float | None) -> Any:
         """Hides the loop while it waits.
 
-        With gevent or eventlet, this thread is a greenlet, and the others run meanwhile. They all
-        share asyncio's running loop, and Django refuses to query while it sees one.
+        With eventlet, this thread is a greenlet, and the others run meanwhile. They all share
+        asyncio's running loop, and Django refuses to query while it sees one.
         """
         asyncio._set_running_loop(self._other_loop)
         try:
@@ -129,25 +152,25 @@ class _Thread:
             asyncio._set_running_loop(self.loop)
 
 
-_lock = threading.Lock()
-_thread: _Thread | None = None
+# If first calls race, each starts a thread, and the first of this list serves them all.
+_threads: list[_Thread] = []
 # The threads of parent processes. Collecting one would shut down the parent's TLS connections.
-_inherited: list[_Thread | None] = []
+_inherited: list[_Thread] = []
 
 
 def _current() -> _Thread:
-    global _thread
-    if _thread:  # a signal handler or finalizer that logs may get here while its thread is inside
-        return _thread
-    with _lock:
-        _thread = _thread or _Thread()
-        return _thread
+    """Takes no lock, since a greenlet, signal handler or finalizer could interrupt its holder."""
+    if not _threads:
+        started = _Thread()
+        _threads.append(started)
+        if started is not _threads[0]:
+            started.post(started.loop.stop)
+    return _threads[0]
 
 
 def _after_fork() -> None:
-    global _lock, _thread
-    _inherited.append(_thread)
-    _lock, _thread = threading.Lock(), None
+    _inherited.extend(_threads)
+    _threads.clear()
 
 
 if hasattr(os, "register_at_fork"):
@@ -156,9 +179,9 @@ if hasattr(os, "register_at_fork"):
 
 @atexit.register
 def _close() -> None:
-    if _thread and (closing := _thread.session):
-        _thread.session = None
-        concurrent.futures.wait([start(closing.close())], timeout=1)
+    if _threads and (closing := _threads[0].session):
+        _threads[0].session = None
+        BlockingCall(closing.close()).wait(1)
 
 
 def session() -> aiohttp.ClientSession:
@@ -188,7 +211,21 @@ def soon(callback: Callable[[], object]) -> None:
 
 
 def on_thread() -> bool:
-    return threading.current_thread() is _current().thread
+    thread = _current()
+    return thread.get_ident() == thread.ident
+
+
+def can_block() -> bool:
+    """Reports whether the I/O thread can run while the caller waits for it."""
+    return not sys.is_finalizing() and not on_thread()
+
+
+def check_can_block() -> None:
+    if not can_block():
+        raise RuntimeError(
+            "a finalizer or log handler cannot make a blocking call on the SDK's I/O thread, or "
+            "after that thread has stopped: close the object explicitly, or call in another thread"
+        )
 
 
 class _Call[T]:
@@ -234,10 +271,12 @@ def future_of[T](coroutine: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
     return _Call(coroutine).result
 
 
-def _announce(coroutine: Coroutine[Any, Any, Any]) -> None:
+def _announce(coroutine: Coroutine[Any, Any, Any], *, blocking: bool = False) -> None:
     """Lets the audit hook of workflows reject a request before it has an effect."""
     try:
         sys.audit("holdfast.request")
+        if blocking:
+            check_can_block()
     except BaseException:
         coroutine.close()
         raise
@@ -255,11 +294,36 @@ async def call[T](coroutine: Coroutine[Any, Any, T], *, after_turn: bool = False
     return await _Call(coroutine, after_turn=after_turn).result
 
 
+class BlockingCall[T]:
+    """Starts a task on the I/O thread, for which one other thread can wait.
+
+    The I/O thread would need a lock to complete a concurrent future. A signal handler or finalizer
+    could interrupt the holder of that lock, and then wait for the I/O thread with another call.
+    """
+
+    task: asyncio.Task[T]
+
+    def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
+        self._running = threading.Lock()
+        self._running.acquire()
+        soon(functools.partial(self._begin, coroutine))
+
+    def _begin(self, coroutine: Coroutine[Any, Any, T]) -> None:
+        self.task = asyncio.create_task(coroutine)
+        self.task.add_done_callback(lambda _: self._running.release())
+
+    def wait(self, timeout: float) -> bool:
+        return self._running.acquire(timeout=timeout)
+
+
 def block_on[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine on the I/O thread, and blocks until it has finished."""
-    _announce(coroutine)
-    future = start(coroutine)
+    _announce(coroutine, blocking=True)
+    call = BlockingCall(coroutine)
     try:
-        return future.result()
-    finally:
-        future.cancel()  # after a KeyboardInterrupt
+        while not call.wait(3600):  # without a timeout, gevent would report a deadlock
+            pass
+    except BaseException:  # such as KeyboardInterrupt
+        soon(lambda: call.task.cancel())  # `_begin` may not have run yet
+        raise
+    return call.task.result()

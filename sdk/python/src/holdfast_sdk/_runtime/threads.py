@@ -11,7 +11,7 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any
 
-from . import thread_pool
+from . import io, thread_pool
 
 Inbox = queue.SimpleQueue[thread_pool.Work | None]
 
@@ -20,6 +20,12 @@ Inbox = queue.SimpleQueue[thread_pool.Work | None]
 current_inbox: contextvars.ContextVar[Inbox | None] = contextvars.ContextVar("inbox", default=None)
 # By thread, the task that waits for the function which it is running.
 waiting_tasks: dict[int, asyncio.Task[Any] | None] = {}
+
+
+def new_inbox() -> Inbox:
+    """Returns the inbox of a thread that is about to block until a job's call returns."""
+    io.check_can_block()
+    return Inbox()
 
 
 def is_async(function: Callable[..., object]) -> bool:

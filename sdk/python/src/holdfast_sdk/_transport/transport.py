@@ -39,13 +39,12 @@ _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_M
 # What a call can handle in its response.
 _ACCEPTED = {
     "PollJobs": "derived-keys, cached-journals",
-    "ListProcesses": "view, large-values",
-    "SearchProcesses": "view, large-values",
-    "GetProcess": "large-values",
+    "ListProcesses": "view, large-values, without-locks",
+    "SearchProcesses": "view, large-values, without-locks",
+    "GetProcess": "large-values, without-locks",
     "GetProcessLease": "view",  # or the lock's queue would leave gaps for a client that polls
-    "RegisterProcess": "large-values",
-    "UpdateProcess": "large-values",
-    "ContinueProcess": "large-values",
+    "UpdateProcess": "large-values, without-locks",
+    "ContinueProcess": "large-values, without-locks",
 }
 
 error_codes: ContextVar[set[str] | None] = ContextVar("error_codes", default=None)
@@ -112,6 +111,12 @@ class Transport:
         transport = cls(url, Credentials(), cluster="")
         transport.checking = True
         return transport
+
+    def same_cluster(self, other: Transport) -> bool:
+        """Compares the addresses, until both have learned the ID of their cluster."""
+        if self._cluster and other._cluster:
+            return self._cluster == other._cluster
+        return any(node in other._nodes for node in self._nodes)
 
     async def call(self, method: str, request: Message, timeout: float) -> Message:
         """Repeats a request after transient errors, for `timeout` seconds besides its wait."""
