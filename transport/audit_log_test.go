@@ -69,9 +69,9 @@ func TestAudit_EveryWriteNamesItsSubject(t *testing.T) {
 		{"GrantHandle RevokeHandle ClaimProcessLease ReclaimProcessLease UpdateProcess AcquirePermits RaiseBudget", `{"process_id": "p"}`, `process=p`},
 		{"ContinueAsNew ContinueProcess CancelFailureHandler", `{"process_id": "p"}`, `process=p`},
 		{"SignalJob AnswerJob CancelJob RetryJob CreateStreamToken", `{"job_id": "p"}`, `process=p`},
-		{"RegisterProcess SignalOrRegister", `{"registration": {"id": "p", "wake_target": {"session_id": "other"}}}`, `process=p`},
+		{"RegisterProcess SignalOrRegister", `{"registration": {"id": "p", "provenance": {"caused_by": {"process_event": {"process_id": "other"}}}}}`, `process=p`},
 		{"TransferHandleGrants", `{"process_ids": ["p", "q"]}`, `process=p,q`},
-		{"CloseSession DeleteSessionProcessState", `{"session_id": "s"}`, `session=s`},
+		{"DeleteSessionProcessState", `{"session_id": "s"}`, `session=s`},
 		{"RenewProcessLease", `{"lease": {"process_id": "p", "lease_token": "secret"}}`, `process=p`},
 		{"CompleteProcessLease ReleaseForRetry Park", `{"completion": {"process_id": "p", "lease_token": "secret"}}`, `process=p`},
 		{"AcquireLock", `{"name": "locks/payroll"}`, `lock=locks/payroll`},
@@ -109,7 +109,7 @@ func TestAudit_EveryWriteNamesItsSubject(t *testing.T) {
 		{"RevokeToken", `{"id": "t1"}`, `token=t1`},
 		{"RevokePerson UnblockPerson", `{"person": "oidc/corp/ann"}`, `person=oidc/corp/ann`},
 		// These act on the whole cluster, or on the caller's own client session.
-		{"TakeSnapshot VerifyState MendClock AcceptLoss SkipTime OpenSession SettleWrite", `{}`, ""},
+		{"TakeSnapshot VerifyState MendClock AcceptLoss SkipTime OpenSession CloseSession SettleWrite", `{}`, ""},
 	}
 	tested := make(map[string]bool)
 	for _, row := range rows {

@@ -12,7 +12,7 @@ import (
 // subjectFields maps the fields that name what a write acts on to their keys in the audit log. An
 // entry without a message applies to every message.
 var subjectFields = map[protoreflect.Name]string{
-	"process_id": "process", "process_ids": "process", "job_id": "process", "session_id": "session", "person": "person",
+	"process_id": "process", "process_ids": "process", "job_id": "process", "person": "person", "DeleteSessionProcessStateRequest.session_id": "session",
 	"ProcessRegistration.id": "process", "SimilarRegistration.id": "process", "JobSpec.id": "process", "JobSpec.kind": "kind",
 	"AcquireLockRequest.name": "lock", "LimitTarget.key": "key", "LimitTarget.each": "each",
 	"ScheduleKey.name": "schedule", "JobSchedule.name": "schedule", "RetentionRule.kind": "kind", "RemoveRetentionRequest.kind": "kind",
