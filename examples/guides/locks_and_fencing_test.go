@@ -123,7 +123,7 @@ func TestLocks_Temporary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, c, orderID := t.Context(), memory.New(), "42"
 		// region temporary
-		lease, err := client.Lock(ctx, c, "locks/orders/"+orderID, 30*time.Second, client.WithTemporary())
+		lease, err := client.Lock(ctx, c, "locks/orders/"+orderID, 30*time.Second)
 		// endregion
 		check(t, err)
 		check(t, lease.Release(ctx))
@@ -208,8 +208,7 @@ func TestLocks_LeaderElection(t *testing.T) {
 
 func join(ctx context.Context, c registry.Registry, myID, myAddress string) (*client.Lease, error) {
 	// region join
-	lease, err := client.Lock(ctx, c, "locks/members/"+myID, 15*time.Second,
-		client.WithTemporary(), client.WithOwnerName(myAddress))
+	lease, err := client.Lock(ctx, c, "locks/members/"+myID, 15*time.Second, client.WithOwnerName(myAddress))
 	// endregion
 	return lease, err
 }
