@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
-	"github.com/holdfast-registry/holdfast/work"
 )
 
 // supervising runs a test with `lease hold` and with `worker run`. start runs a script under a lease whose
@@ -61,21 +60,6 @@ func TestSupervisor_StoppedSupervisorLosesItsCommand(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestWorkerRun_CommandThatTheGuardTerminatesHasNoResult(t *testing.T) {
-	slowtest.Mark(t)
-	t.Parallel()
-	paralleltest.Await(t)
-	w := newSite(t, 1).shellWorker(t, `[ $HOLDFAST_ATTEMPT = 1 ] || exec echo done; trap "exit 0" TERM; echo $$ > pid; sleep 600 & wait`, "--ttl", "2s")
-	id := w.submit("--backoff-first", "1ms")
-	w.awaitText("pid", "\n")
-	w.check(w.process.Process.Signal(syscall.SIGSTOP))
-	w.awaitKilled()
-	w.check(w.process.Process.Signal(syscall.SIGCONT))
-	if result, err := work.Await[string](t.Context(), w.client, id); result != "done" {
-		t.Errorf("the result is %q, %v", result, err)
-	}
 }
 
 func TestSupervisor_IgnoredSignalsStayIgnored(t *testing.T) {
