@@ -21,7 +21,8 @@ import (
 //
 // The guard reads from a pipe, the lifeline: first a guardRequest, then any number of guardOrders.
 // At EOF it kills the command. It forwards the signals that it receives to the command.
-// On a second pipe it writes a guardReply at the start, and a guardReport before it exits.
+// On a second pipe it writes an empty guardReply when it is ready, another in response to the request,
+// and a guardReport before it exits.
 
 // guardName is the guard's argv[0]. It differs from the names of this binary and of the command, so
 // that killing either of them by name spares the guard.
@@ -72,6 +73,7 @@ func runGuard() int {
 	signals := make(chan os.Signal, 16)
 	NotifySignals(signals)
 
+	_ = replies.Encode(guardReply{})
 	var request guardRequest
 	if err := lifeline.Decode(&request); err != nil {
 		return exitFailure

@@ -91,8 +91,10 @@ func (p *Process) start() error {
 		return errors.Join(err, lifeline.Close(), replies.Close())
 	}
 	var started guardReply
+	// The guard's startup can outlast the deadline of a short lease, which is renewed meanwhile.
+	err = p.link.decoder.Decode(new(guardReply))
 	p.link.request.Deadline = p.deadline()
-	err = errors.Join(p.link.encoder.Encode(p.link.request), p.link.decoder.Decode(&started))
+	err = errors.Join(err, p.link.encoder.Encode(p.link.request), p.link.decoder.Decode(&started))
 	if err == nil && started.Error != "" {
 		err = errors.New(started.Error)
 	}

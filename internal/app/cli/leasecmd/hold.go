@@ -169,10 +169,12 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		Lease: lease, StopTime: flags.grace,
 		Stdin: g.term.Stdin, Stdout: g.term.Stdout, Stderr: g.term.Stderr,
 	})
-	if err != nil {
+	code := 0
+	if err == nil {
+		code, err = child.Wait(signals)
+	} else if lease.Err() == nil {
 		return err
 	}
-	code, err := child.Wait(signals)
 	if err != nil {
 		g.term.Report(err)
 		return cmdline.ExitStatus(cmdline.ExitLost)
