@@ -40,7 +40,11 @@ func runCaller(call, argument string) error {
 	case "watch":
 		return watchChanges(ctx, c, argument)
 	case "lock":
-		return holdLock(ctx, c, argument)
+		return holdLock(ctx, c, argument, work.DefaultLeaseTTL)
+	case "hold":
+		return holdLock(ctx, c, argument, holdTTL)
+	case "nest":
+		return nestLock(ctx, c, argument)
 	case "count":
 		return keepCounting(ctx, c, argument)
 	}
@@ -90,8 +94,11 @@ func watchChanges(ctx context.Context, c *client.Client, id string) error {
 	}
 }
 
-func holdLock(ctx context.Context, c *client.Client, name string) error {
-	lease, err := client.Lock(ctx, c, name, work.DefaultLeaseTTL)
+// holdTTL is that of the call "hold" in every language.
+const holdTTL = 4 * time.Second
+
+func holdLock(ctx context.Context, c *client.Client, name string, ttl time.Duration) error {
+	lease, err := client.Lock(ctx, c, name, ttl)
 	if err != nil {
 		return err
 	}
@@ -103,6 +110,16 @@ func holdLock(ctx context.Context, c *client.Client, name string) error {
 		return err
 	}
 	return lease.Release(ctx)
+}
+
+func nestLock(ctx context.Context, c *client.Client, name string) error {
+	outer, err := client.Lock(ctx, c, name, work.DefaultLeaseTTL)
+	if err != nil {
+		return err
+	}
+	defer outer.Release(ctx)
+	_, err = client.Lock(outer.Context(), c, name, work.DefaultLeaseTTL)
+	return err
 }
 
 // The callers of the other languages have the same lock and TTL.

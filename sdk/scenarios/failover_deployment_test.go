@@ -162,6 +162,11 @@ func (d *deployment) restoreLeader(leader *localcluster.Node) {
 
 // forward is a TCP proxy on addr, which asks for a backend for each connection. It returns its address.
 func forward(t *testing.T, addr string, backend func() string) string {
+	return serveTCP(t, addr, func(conn net.Conn) { go splice(conn, backend()) })
+}
+
+// serveTCP passes the connections to serve, one after another. It returns the address of its listener.
+func serveTCP(t *testing.T, addr string, serve func(net.Conn)) string {
 	listener, err := net.Listen("tcp", addr)
 	check(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
@@ -171,7 +176,7 @@ func forward(t *testing.T, addr string, backend func() string) string {
 			if err != nil {
 				return
 			}
-			go splice(conn, backend())
+			serve(conn)
 		}
 	}()
 	return listener.Addr().String()

@@ -48,6 +48,18 @@ async def keep_counting(url: str) -> None:
             report()
 
 
+async def hold(name: str) -> None:
+    async with Holdfast().lock(name, ttl=4):
+        report()
+        await asyncio.to_thread(sys.stdin.read)
+
+
+async def nest(name: str) -> None:
+    app = Holdfast()
+    async with app.lock(name), app.lock(name):
+        pass
+
+
 async def idle(count: str) -> None:
     async def handler(run: Run, input: None) -> None:
         pass
@@ -64,6 +76,13 @@ async def idle(count: str) -> None:
 
 if __name__ == "__main__":
     scenario_hosts.install()
-    calls = {"submit": submit, "await": await_result, "count": keep_counting, "idle": idle}
+    calls = {
+        "submit": submit,
+        "await": await_result,
+        "count": keep_counting,
+        "hold": hold,
+        "nest": nest,
+        "idle": idle,
+    }
     call = calls[os.environ["SCENARIO_CALL"]]
     asyncio.run(call(sys.argv[1]))
