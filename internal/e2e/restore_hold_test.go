@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
-	"github.com/holdfast-registry/holdfast/internal/core/locks"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -236,9 +235,12 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 	s.submit("mail", "delayed", work.After(time.Hour))
 	s.submit("report", "failed")
 	s.run("job cancel failed")
-	s.must(locks.Register(t.Context(), s.client, "locks/nightly", ""))
+	for _, process := range []registry.ProcessRegistration{rules.MarkedLockRegistration("locks/nightly", ""), rules.LockRegistration("tracked", "")} {
+		_, err := s.client.RegisterProcess(t.Context(), process)
+		s.must(err)
+	}
 	s.must(s.node.Kill())
-	s.recoverWithHold("", "3 unfinished jobs", "Locks and other externally owned processes are not listed")
+	s.recoverWithHold("", "3 unfinished jobs", "Externally owned processes are not listed: 1.")
 
 	s.submit("report", "new")
 	_, err := s.client.Batch(t.Context(), []registry.Operation{operation.RegisterProcess{Registration: note("in a batch")}})

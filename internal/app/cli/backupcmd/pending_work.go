@@ -25,7 +25,7 @@ type pendingJob struct {
 	Kind    string `json:"kind"`
 	Started bool   `json:"started"`
 	Child   bool   `json:"child"`
-	// ExternallyOwned is set for a process that no worker runs, such as a lock. The text omits it.
+	// ExternallyOwned is set for a process that no worker runs. The text omits it.
 	ExternallyOwned bool `json:"externally_owned,omitempty"`
 }
 
@@ -39,7 +39,7 @@ type pendingSchedule struct {
 func findPendingWork(ctx context.Context, old *cluster.OldState, hold bool) (pendingWork, error) {
 	var pending pendingWork
 	list := func(_ context.Context, request registry.PageRequest) (page registry.Page[registry.ProcessRecord], err error) {
-		old.Read(func(v fsm.View) { page, err = v.ListProcesses(registry.ProcessListFilter{}, request) })
+		old.Read(func(v fsm.View) { page, err = v.WithoutLocks().ListProcesses(registry.ProcessListFilter{}, request) })
 		return page, err
 	}
 	for job, err := range registry.Each(ctx, list) {
@@ -63,7 +63,7 @@ func findPendingWork(ctx context.Context, old *cluster.OldState, hold bool) (pen
 	return pending, nil
 }
 
-// runnable omits the locks, which an operator must not cancel: that would disable them.
+// runnable omits the externally owned processes, which the cluster will not run again.
 func (p *pendingWork) runnable() []pendingJob {
 	return slices.DeleteFunc(slices.Clone(p.Jobs), func(job pendingJob) bool { return job.ExternallyOwned })
 }
@@ -100,8 +100,7 @@ func (p *pendingWork) rows(t *ui.Table) {
 		t.Row(schedule.Name, schedule.Kind, ui.Time(schedule.SinceMs))
 	}
 	if omitted := len(p.Jobs) - len(jobs); omitted > 0 {
-		t.Line(fmt.Sprintf("Locks and other externally owned processes are not listed: %d. Do not cancel a lock, which would disable it. "+
-			"The owners of the others may have to complete them again.", omitted))
+		t.Line(fmt.Sprintf("Externally owned processes are not listed: %d. Their owners may have to complete them again.", omitted))
 	}
 	if p.Held {
 		t.Line("End the jobs that have already run with `holdfast job cancel ID --force`, a parent before its children, then lift the hold: holdfast limit resume " + rules.HoldKey)
