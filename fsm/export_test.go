@@ -121,10 +121,10 @@ func (c *consistency) processes() {
 		} else if !p.attached() {
 			finishedRoots++
 		}
-		if p.lease != nil {
+		if p.lease != nil && !p.lock {
 			counts.HeldLeases++
 		}
-		if p.leased() {
+		if p.leased() && !p.lock {
 			counts.LiveLeases++
 		}
 		if p.leased() && running && p.common.Disposition == registry.ExternallyOwned {

@@ -100,8 +100,9 @@ func (v View) Position() Position { return v.state.Position }
 
 // Counts holds the numbers of processes and leases.
 type Counts struct {
-	Processes  int
-	Running    int
+	Processes int
+	Running   int
+	// HeldLeases and LiveLeases omit the leases of locks.
 	HeldLeases int
 	LiveLeases int
 	// HeldLocks counts the live leases of unfinished, externally owned processes.
@@ -111,5 +112,8 @@ type Counts struct {
 // Counts returns the current counts.
 func (v View) Counts() Counts {
 	s := v.state
-	return Counts{Processes: s.processes.Len(), Running: s.running.Len(), HeldLeases: s.queue.held, LiveLeases: s.queue.live, HeldLocks: s.locks.held}
+	return Counts{
+		Processes: s.processes.Len(), Running: s.running.Len(), HeldLocks: s.locks.held,
+		HeldLeases: s.queue.held - s.queue.heldLocks, LiveLeases: s.queue.live - s.queue.liveLocks,
+	}
 }

@@ -27,6 +27,8 @@ type queue struct {
 	timers, clockTimers tree[moment]
 	// held counts the leases with a holder, live the ones among them that have not run out.
 	held, live int
+	// heldLocks and liveLocks count those of locks among them.
+	heldLocks, liveLocks int
 	// holders counts the live leases of each worker, by kind.
 	holders tree[holding]
 	// hosted has the jobs whose worker can be proved dead, by its host.
@@ -111,6 +113,8 @@ func (q *queue) move(old, p *process) {
 	move(q.clockTimers, beforeClockTimer, afterClockTimer)
 	q.held += one(p != nil && p.lease != nil) - one(old != nil && old.lease != nil)
 	q.live += one(p != nil && p.leased()) - one(old != nil && old.leased())
+	q.heldLocks += one(p != nil && p.lock && p.lease != nil) - one(old != nil && old.lock && old.lease != nil)
+	q.liveLocks += one(p != nil && p.lock && p.leased()) - one(old != nil && old.lock && old.leased())
 	q.moveHolder(old, p)
 	move(q.hosted, old.hostedJob(), p.hostedJob())
 	q.moveSuspect(old, p)

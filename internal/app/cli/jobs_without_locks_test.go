@@ -352,7 +352,7 @@ func testMetricsWithLocks(t *testing.T, s *lockScene) {
 	if ofKinds := regexp.MustCompile(`(?m)^holdfast_.*kind="(email|external)".*$`).FindAllString(metrics, -1); len(ofKinds) > 0 {
 		t.Errorf("these metrics have the kinds of locks: %q", ofKinds)
 	}
-	for _, want := range []string{"holdfast_locks_held 5", `holdfast_limit_running{key="kind/email"} 0`} {
+	for _, want := range []string{"holdfast_locks_held 5", "holdfast_leases_live 0", "holdfast_leases_expired 0", `holdfast_limit_running{key="kind/email"} 0`} {
 		if !strings.Contains(metrics, "\n"+want+"\n") {
 			name, _, _ := strings.Cut(want, " ")
 			t.Errorf("want %s, got %q", want, regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(name)+`.*$`).FindString(metrics))
