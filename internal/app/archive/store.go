@@ -124,7 +124,6 @@ func (d *Database) store(ctx context.Context, held *contents, clusterID string, 
 			f := &finishes[i]
 			key := finishKey{f.Record.ID, integer(f.Record.Life), timestamp(f.Record.EndedAtMs)}
 			switch lost, found := present[key]; {
-			case f.Record.Lock: // a retired lock is no job
 			case !found:
 				if err := all.addFinish(f); err != nil {
 					return err
