@@ -80,7 +80,7 @@ func (h *holdfastLocks) Connect(ctx context.Context) (locker, error) {
 	if err != nil {
 		return nil, err
 	}
-	lease, err := client.Lock(ctx, c, warmUpLock, lockTTL)
+	lease, err := client.Lock(ctx, c, warmUpLock, lockTTL, client.WithPermanent())
 	if err == nil {
 		err = lease.Release(ctx)
 	}
@@ -151,8 +151,8 @@ type holdfastLocker struct{ *client.Client }
 
 func (l holdfastLocker) Lock(ctx context.Context, name string, temporary bool) (lockGrant, error) {
 	var options []client.LeaseOption
-	if temporary {
-		options = append(options, client.WithTemporary())
+	if !temporary {
+		options = append(options, client.WithPermanent())
 	}
 	lease, err := client.Lock(ctx, l.Client, name, lockTTL, options...)
 	if err != nil {

@@ -23,9 +23,12 @@ func TestLockOrder_Overtaking(t *testing.T) {
 		{"the first one had no place yet", func(_, later *history.Wait) { later.BeganNs = 15 }, "", false},
 		{"the leader has changed", func(_, later *history.Wait) { later.Term++ }, "", false},
 		{"they wait for different locks", func(_, later *history.Wait) { later.Process = "other" }, "", false},
+		{"a slot is granted ahead of the lock", func(first, later *history.Wait) { first.Slots, later.Slots = 0, 2 }, WaitersKeepOrder, true},
+		{"both wait for a slot", func(_, later *history.Wait) { later.Slots = 3 }, "", false},
+		{"both wait for the lock", func(first, _ *history.Wait) { first.Slots = 0 }, WaitersKeepOrder, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			first := history.Wait{Term: 2, BeganNs: 10, QueuedNs: 20, SteadyNs: 40, Token: 5, GrantedNs: 60}
+			first := history.Wait{Slots: 2, Term: 2, BeganNs: 10, QueuedNs: 20, SteadyNs: 40, Token: 5, GrantedNs: 60}
 			later := history.Wait{Term: 2, BeganNs: 30, Token: 4, GrantedNs: 50}
 			test.change(&first, &later)
 			h := &history.History{Work: history.Work{Waits: []history.Wait{later, first}}}
@@ -38,25 +41,50 @@ func TestLockOrder_Overtaking(t *testing.T) {
 	}
 }
 
+func mixedHold(slots uint32, process string, slot int, beganNs, heldNs int64) history.Hold {
+	return history.Hold{Process: history.MixedName + process, Use: history.Mixed, Slots: slots, Slot: slot, BeganNs: beganNs, HeldNs: heldNs}
+}
+
+func checkMixedHolds(holds ...history.Hold) (violations []Violation, checked, undecided string) {
+	return checkSlots(newView(&history.History{Work: history.Work{Holds: holds}}, Options{Locks: true}))
+}
+
 func TestSlots_Holders(t *testing.T) {
-	hold := func(process string, slot int, beganNs, heldNs int64) history.Hold {
-		return history.Hold{Process: history.Semaphore + process, Use: history.InSlot, Slot: slot, BeganNs: beganNs, HeldNs: heldNs}
-	}
 	for _, test := range []struct {
 		name  string
 		third history.Hold
 		want  Sentence
 	}{
-		{"a slot is used again", hold("/slot-0", 0, 41, 60), ""},
-		{"there are three holders", hold("/slot-0", 0, 39, 60), SlotsLimitHolders},
-		{"there is a third slot", hold("/slot-2", 2, 70, 80), SlotsLimitHolders},
-		{"the holder learns another number", hold("/slot-1", 0, 70, 80), SlotsLimitHolders},
+		{"a slot is used again", mixedHold(2, "/slot-0", 0, 41, 60), ""},
+		{"the lock follows the slots", mixedHold(0, "", 0, 51, 60), ""},
+		{"a holder exceeds the bound of another", mixedHold(3, "/slot-2", 2, 39, 60), SlotsLimitHolders},
+		{"the lock is granted beside a slot", mixedHold(0, "", 0, 45, 60), SlotsLimitHolders},
+		{"a slot is granted beside the lock", mixedHold(0, "", 0, 5, 15), SlotsLimitHolders},
+		{"a call for two slots gets the third", mixedHold(2, "/slot-2", 2, 70, 80), SlotsLimitHolders},
+		{"the holder learns another number", mixedHold(2, "/slot-1", 0, 70, 80), SlotsLimitHolders},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			holds := []history.Hold{hold("/slot-0", 0, 10, 40), hold("/slot-1", 1, 20, 50), test.third}
-			violations, _, _ := checkSlots(newView(&history.History{Work: history.Work{Holds: holds}}, Options{Locks: true}))
+			violations, _, _ := checkMixedHolds(mixedHold(2, "/slot-0", 0, 10, 40), mixedHold(3, "/slot-1", 1, 20, 50), test.third)
 			expectOnly(t, violations, test.want)
 		})
+	}
+}
+
+func TestSlots_InconclusiveUnlessMixed(t *testing.T) {
+	lock, ofTwo := mixedHold(0, "", 0, 1, 5), mixedHold(2, "/slot-0", 0, 10, 40)
+	beside, after := mixedHold(3, "/slot-1", 1, 20, 50), mixedHold(3, "/slot-1", 1, 41, 50)
+	for _, test := range []struct {
+		name    string
+		holds   []history.Hold
+		decided bool
+	}{
+		{"all numbers have a turn, and two share the name", []history.Hold{lock, ofTwo, beside}, true},
+		{"the lock has no turn", []history.Hold{ofTwo, beside}, false},
+		{"the numbers never share the name", []history.Hold{lock, ofTwo, after}, false},
+	} {
+		if _, _, undecided := checkMixedHolds(test.holds...); test.decided != (undecided == "") {
+			t.Errorf("%s: undecided is %q", test.name, undecided)
+		}
 	}
 }
 

@@ -146,7 +146,7 @@ const (
 	// Covers G26.
 	WaitersKeepOrder Sentence = "while one leader lasts, a waiter that is in the queue and keeps calling is not overtaken by one that began later"
 	// Covers G6.
-	SlotsLimitHolders Sentence = "a semaphore has no more holders than slots, and each holder learns the number of its slot"
+	SlotsLimitHolders Sentence = "no holder shares a name with more holders than its own call allowed, and each learns the number of its slot"
 	// Covers G3.
 	TokensOutliveLocks Sentence = "the fencing tokens of a temporary lock still grow after its deletion"
 	// Covers G3.

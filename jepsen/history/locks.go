@@ -1,12 +1,17 @@
 package history
 
-// Semaphore is that of the locks workload. It has more waiters than SemaphoreSlots.
-const Semaphore, SemaphoreSlots = "semaphore", 2
+// MixedName is the name that the locks workload takes both as a lock and as a semaphore.
+const MixedName = "mixed"
+
+// MixedSlots are the numbers of slots with which MixedName is taken, where 0 is the lock.
+var MixedSlots = []uint32{0, 2, 3}
 
 // Wait is one call of client.Lock, as its requests to the queue and their responses show it.
 type Wait struct {
 	Process string `json:"process"`
 	Worker  string `json:"worker"`
+	// Slots is the call's number of slots, or 0 for a lock.
+	Slots uint32 `json:"slots,omitempty"`
 	// BeganNs precedes the first request. EndedNs is when Lock returned, or 0 if the worker was killed first.
 	BeganNs int64 `json:"began_ns"`
 	EndedNs int64 `json:"ended_ns,omitempty"`

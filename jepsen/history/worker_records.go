@@ -138,8 +138,9 @@ type Hold struct {
 	// or 0 if none was acknowledged.
 	Read  uint64 `json:"read,omitempty"`
 	Wrote uint64 `json:"wrote,omitempty"`
-	// Slot is the number that the handle of a semaphore reports.
-	Slot int `json:"slot,omitempty"`
+	// Slots is the call's number of slots, or 0 for a lock. Slot is the one that the handle reports.
+	Slots uint32 `json:"slots,omitempty"`
+	Slot  int    `json:"slot,omitempty"`
 	// MissingNs is the start of a read that did not find the lock, before the worker took it.
 	MissingNs int64 `json:"missing_ns,omitempty"`
 }
@@ -151,8 +152,8 @@ type Use string
 const (
 	// Locked is a handle from client.Lock.
 	Locked Use = "locked"
-	// InSlot is one for the semaphore, and Polled one of the poller, which does not queue.
-	InSlot Use = "in slot"
+	// Mixed is one for [MixedName], and Polled one of the poller, which does not queue.
+	Mixed  Use = "mixed"
 	Polled Use = "polled"
 	// Shared is a handle whose lease was released through another handle.
 	Shared Use = "shared"

@@ -6,21 +6,24 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/workload"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // The locks for which the clients contend.
 const (
-	lockPrefix     = "locks/"
-	permanentLock  = lockPrefix + "contended"
-	temporaryLock  = lockPrefix + "temporary"
-	semaphore      = lockPrefix + "semaphore"
-	semaphoreSlots = 2
+	lockPrefix    = "locks/"
+	permanentLock = lockPrefix + "contended"
+	temporaryLock = lockPrefix + "temporary"
+	// mixedName is taken with each of [history.MixedSlots].
+	mixedName = lockPrefix + history.MixedName
 )
 
 // lockLoad has clients that call [client.Lock], and one that observes them.
@@ -32,6 +35,13 @@ type lockLoad struct {
 	// latest has the grant with the highest fencing token so far, for each lock and slot.
 	latest   map[string]*client.Lease
 	observed map[string]observation
+	// mixed has the trusted handles of mixedName, with the numbers of slots of their calls.
+	mixed []mixedHolder
+}
+
+type mixedHolder struct {
+	lease *client.Lease
+	slots uint32
 }
 
 // observation is the last holder that the observer has seen, and whether it has since seen the lock free.
@@ -41,7 +51,7 @@ type observation struct {
 }
 
 // startLockClients starts clients that take turns on the locks until ctx is done. The returned function
-// checks, after the faults, that the observer still follows.
+// checks, after the faults, that the observer still follows, and that no number of slots starves.
 func (s *simulation) startLockClients(ctx context.Context, running *sync.WaitGroup) (checkEnd func()) {
 	if s.settings.LockClients == 0 {
 		return nothing
@@ -50,6 +60,9 @@ func (s *simulation) startLockClients(ctx context.Context, running *sync.WaitGro
 	for _, host := range workerHosts[:s.settings.LockClients] {
 		c := s.dial(s.network.Attach(clientHost(host)))
 		l.observer = c
+		raising, cancel := context.WithTimeout(ctx, recoveryLimit)
+		l.must(workload.AwaitNewestFormat(raising, c))
+		cancel()
 		repeat := func(maxPause time.Duration, turn func()) {
 			running.Go(func() {
 				for retry.Sleep(ctx, rand.N(maxPause)) {
@@ -59,25 +72,40 @@ func (s *simulation) startLockClients(ctx context.Context, running *sync.WaitGro
 		}
 		// With two goroutines of each client, a queue has several waiters.
 		for range 2 {
-			repeat(2*s.settings.LeaseTTL, func() { l.hold(ctx, c, permanentLock) })
-			repeat(2*s.settings.LeaseTTL, func() { l.hold(ctx, c, semaphore, client.WithSlots(semaphoreSlots), client.WithTemporary()) })
+			repeat(2*s.settings.LeaseTTL, func() { l.hold(ctx, c, permanentLock, 0) })
+			repeat(s.settings.LeaseTTL, func() { l.hold(ctx, c, mixedName, oneOf(history.MixedSlots...)) })
 		}
 		// These pauses often leave the lock free until it is deleted.
 		repeat(time.Minute, func() { l.holdTemporary(ctx, c) })
 	}
 	s.background.Go(l.observe)
-	return l.checkObserverFollows
+	return func() {
+		l.checkObserverFollows()
+		l.checkTurns()
+	}
+}
+
+// lock takes a slot, or the lock if slots is 0.
+func (l *lockLoad) lock(ctx context.Context, c *client.Client, name string, slots uint32) (*client.Lease, error) {
+	var options []client.LeaseOption
+	if slots > 0 {
+		options = append(options, client.WithSlots(int(slots)))
+	}
+	if name == permanentLock {
+		options = append(options, client.WithPermanent())
+	}
+	return client.Lock(ctx, c, name, l.settings.LeaseTTL, options...)
 }
 
 // hold takes a lock, and keeps it over some renewals. One holder in five exits without a release, and one
 // wait in four is canceled unless it ends soon.
-func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, options ...client.LeaseOption) {
+func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, slots uint32) {
 	ttl := l.settings.LeaseTTL
 	holding, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(oneOf(rand.N(ttl), time.Hour, time.Hour, time.Hour), cancel)
 	before := l.latestToken(name)
-	lease, err := client.Lock(holding, c, name, ttl, options...)
+	lease, err := l.lock(holding, c, name, slots)
 	patience.Stop()
 	if err != nil {
 		switch {
@@ -94,8 +122,8 @@ func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, opti
 	if token := lease.Lease().FencingToken; token <= before {
 		l.violated("the fencing tokens of %s go back: %d after %d", name, token, before)
 	}
-	if name == semaphore {
-		l.checkSlot(lease)
+	if name == mixedName {
+		l.countMixed(slots, l.checkBound(lease, slots))
 	}
 	l.checkGrant(lease)
 	retry.Sleep(lease.Context(), time.Millisecond+rand.N(oneOf[time.Duration](1, 3)*ttl))
@@ -108,13 +136,13 @@ func (l *lockLoad) hold(ctx context.Context, c *client.Client, name string, opti
 func (l *lockLoad) holdTemporary(ctx context.Context, c *client.Client) {
 	before := l.latestToken(temporaryLock)
 	_, err := c.GetProcess(ctx, temporaryLock)
-	l.hold(ctx, c, temporaryLock, client.WithTemporary())
+	l.hold(ctx, c, temporaryLock, 0)
 	if before > 0 && errors.Is(err, registry.ErrNotFound) && l.latestToken(temporaryLock) > before {
 		l.count("lock-deleted")
 	}
 }
 
-// latestToken returns 0 before the first grant, and for a semaphore.
+// latestToken returns 0 before the first grant of the lock with this name. Slots do not count.
 func (l *lockLoad) latestToken(name string) uint64 {
 	l.locksMu.Lock()
 	defer l.locksMu.Unlock()
@@ -124,13 +152,74 @@ func (l *lockLoad) latestToken(name string) uint64 {
 	return 0
 }
 
-// checkSlot limits the holders of the semaphore, given that each slot has only one.
-func (l *lockLoad) checkSlot(lease *client.Lease) {
-	l.count("lock-slot")
+// checkBound checks a new holder of mixedName against the bounds of all its holders. It returns their
+// numbers of slots in ascending order.
+func (l *lockLoad) checkBound(lease *client.Lease, slots uint32) (numbers []uint32) {
 	id := lease.Lease().ProcessID
-	if slices.Index(rules.LockIDs(semaphore, semaphoreSlots), id) != lease.Slot() {
-		l.violated("a semaphore of %d slots grants %s as slot %d", semaphoreSlots, id, lease.Slot())
+	if slot := slices.Index(rules.LockIDs(mixedName, slots), id); slot < 0 || slots > 0 && slot != lease.Slot() {
+		l.violated("a call for %d slots gets %s as slot %d", slots, id, lease.Slot())
 	}
+	l.locksMu.Lock()
+	defer l.locksMu.Unlock()
+	l.mixed = append(l.mixed, mixedHolder{lease, slots})
+	l.mixed = slices.DeleteFunc(l.mixed, func(h mixedHolder) bool { return h.lease.TrustLeft() <= 0 })
+	for _, h := range l.mixed {
+		numbers = append(numbers, h.slots)
+	}
+	slices.Sort(numbers)
+	if len(numbers) > 1 && len(numbers) > int(numbers[0]) {
+		l.violated("a name has more holders than one of them allowed: with %s, they have asked for %v slots, where 0 is the lock", id, numbers)
+	}
+	return numbers
+}
+
+// countMixed counts a grant of mixedName. holders is the result of checkBound.
+func (l *lockLoad) countMixed(slots uint32, holders []uint32) {
+	if slots > 0 {
+		l.count("lock-slot")
+	}
+	if slices.ContainsFunc(holders, func(other uint32) bool { return other != slots }) {
+		l.count("lock-mixed")
+	}
+}
+
+// checkTurns lets every number of slots contend for mixedName without a pause. Each has enough callers to
+// keep the name from ever being free, so only the queue can give the others their turns.
+func (l *lockLoad) checkTurns() {
+	const callers, wantedTurns = 4, 8
+	ctx, cancel := context.WithCancel(l.ctx)
+	var contending sync.WaitGroup
+	defer contending.Wait()
+	defer cancel()
+	turns := make([]atomic.Int64, len(history.MixedSlots))
+	for i, slots := range history.MixedSlots {
+		for range callers {
+			contending.Go(func() {
+				for l.takeTurn(ctx, slots) {
+					turns[i].Add(1)
+				}
+			})
+		}
+	}
+	for i, slots := range history.MixedSlots {
+		if !l.await(recoveryLimit, func() bool { return turns[i].Load() >= wantedTurns }) {
+			l.violated("the callers for %d slots starve, where 0 is the lock: they had %d turns", slots, turns[i].Load())
+		}
+	}
+}
+
+// takeTurn holds mixedName for a moment. It returns false once ctx is done.
+func (l *lockLoad) takeTurn(ctx context.Context, slots uint32) bool {
+	lease, err := l.lock(ctx, l.observer, mixedName, slots)
+	if err != nil {
+		if ctx.Err() == nil {
+			l.violated("Lock gives up: %v", err)
+		}
+		return false
+	}
+	defer lease.Release(l.ctx)
+	l.checkBound(lease, slots)
+	return retry.Sleep(ctx, 200*time.Millisecond+rand.N(300*time.Millisecond))
 }
 
 // checkGrant checks that no two grants have one fencing token, and that the earlier one is no longer trusted.

@@ -60,6 +60,7 @@ var consensusSituations = [][2]string{
 	{"checked-read", "reads that saw the last acknowledged write"},
 	{"lock", "grants of a lock or a slot"},
 	{"lock-slot", "grants of a slot"},
+	{"lock-mixed", "grants of a slot beside a holder that had asked for another number of slots"},
 	{"lock-canceled", "waits for a lock that were canceled"},
 	{"lock-deleted", "grants of a temporary lock after its deletion"},
 	{"lock-observed", "changes of a holder that an observer saw"},

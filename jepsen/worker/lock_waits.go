@@ -33,9 +33,10 @@ type waitLog struct {
 
 type waitLogKey struct{}
 
-// lockInOrder is client.Lock, and reports the wait. It gives up about one wait in five.
-func (w *worker) lockInOrder(ctx context.Context, name string) (*client.Lease, error) {
-	log := &waitLog{Wait: history.Wait{Process: name, Worker: w.Name, BeganNs: w.nowNs()}}
+// lockInOrder is client.Lock, and reports the wait. It gives up about one wait in five. slots is 0 for
+// a lock.
+func (w *worker) lockInOrder(ctx context.Context, name string, slots uint32) (*client.Lease, error) {
+	log := &waitLog{Wait: history.Wait{Process: name, Worker: w.Name, Slots: slots, BeganNs: w.nowNs()}}
 	waiting, cancel := context.WithCancel(context.WithValue(ctx, waitLogKey{}, log))
 	options := []client.LeaseOption{client.WithRenewInterval(shortRequest)}
 	switch patience := w.drawTime(0, 2*shortRequest); w.draw(10) {
@@ -48,6 +49,9 @@ func (w *worker) lockInOrder(ctx context.Context, name string) (*client.Lease, e
 		options = nil // the default, with requests that are too long for the check
 	case 3, 4:
 		log.pause = shortRequest
+	}
+	if slots > 0 {
+		options = append(options, client.WithSlots(int(slots)))
 	}
 	lease, err := client.Lock(waiting, w.client, name, LeaseTTL, options...)
 	log.EndedNs, log.Canceled = w.nowNs(), err != nil && ctx.Err() == nil

@@ -27,8 +27,8 @@ func (w *worker) useLocks(ctx context.Context) {
 	process := "reused-" + slot
 	owner := client.LocalOwner(w.Name)
 	reuse := func(ctx context.Context) {
-		// This registers the process, and waits for the lease of a killed predecessor.
-		if lease, err := client.Lock(ctx, w.client, process, LeaseTTL); err == nil {
+		// This registers the process for the plain claims, and waits for the lease of a killed predecessor.
+		if lease, err := client.Lock(ctx, w.client, process, LeaseTTL, client.WithPermanent()); err == nil {
 			w.observe(lease, history.Locked)
 			_ = lease.Release(ctx)
 		}
@@ -37,7 +37,7 @@ func (w *worker) useLocks(ctx context.Context) {
 	}
 	var all sync.WaitGroup
 	// Several goroutines count, to keep the queue busy, and because Lock must also exclude those of one program.
-	for _, turn := range []func(context.Context){w.increment, w.increment, w.increment, w.increment, reuse, w.holdSlot, w.holdSlot, w.lockDeleted} {
+	for _, turn := range []func(context.Context){w.increment, w.increment, w.increment, w.increment, reuse, w.holdMixed, w.holdMixed, w.lockDeleted} {
 		all.Go(func() {
 			for ctx.Err() == nil {
 				turn(ctx)
@@ -62,7 +62,7 @@ func (w *worker) pollForLock(ctx context.Context) {
 
 // increment waits in the counter's queue, and takes its turn.
 func (w *worker) increment(ctx context.Context) {
-	if lease, err := w.lockInOrder(ctx, Counter); err == nil {
+	if lease, err := w.lockInOrder(ctx, Counter, 0); err == nil {
 		w.incrementUnder(ctx, lease, history.Locked)
 	}
 }
@@ -85,15 +85,20 @@ func (w *worker) incrementUnder(ctx context.Context, lease *client.Lease, use hi
 	}
 }
 
-// holdSlot holds a slot for a moment. The slots are temporary, so that some temporary locks are in use
-// for longer than a free one lasts.
-func (w *worker) holdSlot(ctx context.Context) {
-	lease, err := client.Lock(ctx, w.client, history.Semaphore, LeaseTTL, client.WithSlots(history.SemaphoreSlots), client.WithTemporary())
+// holdMixed holds the mixed name for a moment, as a lock or with any number of slots. These are temporary,
+// so some temporary locks are in use for longer than a free one lasts.
+func (w *worker) holdMixed(ctx context.Context) {
+	// The larger numbers are drawn more often, because only a series of such calls fills their slots.
+	groups := len(history.MixedSlots)
+	slots := history.MixedSlots[max(w.draw(groups), w.draw(groups))]
+	lease, err := w.lockInOrder(ctx, history.MixedName, slots)
 	if err != nil {
 		return
 	}
 	defer lease.Release(ctx)
-	seen := w.observe(lease, history.InSlot)
+	seen := w.newHold(lease, history.Mixed)
+	seen.Slots = slots
+	w.look(lease, seen)
 	w.rest(ctx, 150*time.Millisecond)
 	w.look(lease, seen)
 }
@@ -111,7 +116,7 @@ func (w *worker) lockDeleted(ctx context.Context) {
 	var both sync.WaitGroup
 	for range 2 {
 		both.Go(func() {
-			lease, err := client.Lock(ctx, w.client, name, LeaseTTL, client.WithTemporary())
+			lease, err := client.Lock(ctx, w.client, name, LeaseTTL)
 			if err != nil {
 				return
 			}
@@ -183,9 +188,13 @@ func (w *worker) challenge(ctx context.Context, lease *client.Lease, use history
 
 // observe starts to report a handle.
 func (w *worker) observe(lease *client.Lease, use history.Use) *history.Hold {
-	seen := &history.Hold{Process: lease.Lease().ProcessID, Worker: w.Name, Token: lease.Fence().FencingToken, Use: use, Slot: lease.Slot(), BeganNs: w.nowNs()}
+	seen := w.newHold(lease, use)
 	w.look(lease, seen)
 	return seen
+}
+
+func (w *worker) newHold(lease *client.Lease, use history.Use) *history.Hold {
+	return &history.Hold{Process: lease.Lease().ProcessID, Worker: w.Name, Token: lease.Fence().FencingToken, Use: use, Slot: lease.Slot(), BeganNs: w.nowNs()}
 }
 
 // look reports whether a handle is trusted. Like [worker.hold], it reads the clock first.

@@ -3,10 +3,15 @@ package workload
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -22,6 +27,9 @@ type Locks struct {
 // NewLocks registers the counter. program and options are as for [NewWorkers], and currentAddrs
 // is [Workers.CurrentAddrs].
 func NewLocks(ctx context.Context, recorder *history.Recorder, c *client.Client, program []string, options worker.Options, currentAddrs func() []string) (*Locks, error) {
+	if err := AwaitNewestFormat(ctx, c); err != nil {
+		return nil, err
+	}
 	counter := registration(worker.Counter, "", registry.FencingRequired)
 	counter.EventTypes[0].Name = worker.Increment
 	if _, err := c.RegisterProcess(ctx, counter); err != nil {
@@ -31,6 +39,20 @@ func NewLocks(ctx context.Context, recorder *history.Recorder, c *client.Client,
 	workers := NewWorkers(recorder, c, c, c, program, options)
 	workers.CurrentAddrs = currentAddrs
 	return &Locks{workers: workers}, nil
+}
+
+// AwaitNewestFormat waits until a new cluster has raised its storage format. Until then, it does not bound
+// the holders of a name.
+func AwaitNewestFormat(ctx context.Context, c *client.Client) error {
+	for {
+		status, err := c.ClusterStatus(ctx)
+		if err == nil && slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.Format >= fsm.NewestFormat }) {
+			return nil
+		}
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
+			return fmt.Errorf("the storage format was not raised: %w", errors.Join(ctx.Err(), err))
+		}
+	}
 }
 
 // Start runs workers until load is done.
