@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
 
-// mutant is Holdfast with one bug in its use of Raft, mostly a missing workaround for hashicorp/raft.
+// mutant is Holdfast with one bug, mostly a missing workaround for hashicorp/raft.
 type mutant struct {
 	name string
 	// edits add the bug if removed(name) is true.
@@ -19,7 +19,7 @@ type mutant struct {
 
 const lostWrites = "two leaders|committed entries are lost|has lost writes|replicas differ|not durable on a quorum|misses a write|not true that"
 
-var mutants = slices.Concat(workaroundMutants, publishedMutants)
+var mutants = slices.Concat(workaroundMutants, publishedMutants, lockMutants)
 
 var workaroundMutants = []mutant{
 	{
