@@ -88,9 +88,7 @@ func (w *worker) incrementUnder(ctx context.Context, lease *client.Lease, use hi
 // holdMixed holds the mixed name for a moment, as a lock or with any number of slots. These are temporary,
 // so some temporary locks are in use for longer than a free one lasts.
 func (w *worker) holdMixed(ctx context.Context) {
-	// The larger numbers are drawn more often, because only a series of such calls fills their slots.
-	groups := len(history.MixedSlots)
-	slots := history.MixedSlots[max(w.draw(groups), w.draw(groups))]
+	slots := history.MixedSlots[w.draw(len(history.MixedSlots))]
 	lease, err := w.lockInOrder(ctx, history.MixedName, slots)
 	if err != nil {
 		return
