@@ -3,16 +3,20 @@
 package supervisor
 
 import (
+	"cmp"
 	"encoding/gob"
 	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // The guard sits between the supervisor and the command. If the supervisor is killed, the guard
@@ -90,7 +94,7 @@ func runGuard() int {
 		_ = replies.Encode(guardReply{Error: err.Error()})
 		return exitFailure
 	}
-	g := guarded{pid: command.Process.Pid, group: request.Group == 0, linger: request.Linger, exits: make(chan childExit)}
+	g := guarded{pid: command.Process.Pid, group: cmp.Or(request.Group, command.Process.Pid), linger: request.Linger, exits: make(chan childExit), signaled: map[int]bool{}}
 	_ = replies.Encode(guardReply{PID: g.pid})
 	go g.reap()
 	stop := make(chan struct{}, 1)
@@ -156,8 +160,11 @@ func (g *guarded) enforce(orders <-chan guardOrder, deadline, stopTime time.Dura
 // guarded is the command as the guard tracks it.
 type guarded struct {
 	pid int
-	// group is set if the command leads a process group, which then receives its signals.
-	group bool
+	// group is the process group in which the command has started: its own, or the supervisor's.
+	group int
+	// received is the last signal for the command, or 0. signaled has the orphans that it was sent to.
+	received syscall.Signal
+	signaled map[int]bool
 	// linger is [Command.Linger].
 	linger time.Duration
 	// exited is set once the command has been reaped, after which its PID may be reused.
@@ -192,7 +199,7 @@ func (g *guarded) await(signals <-chan os.Signal, stop <-chan struct{}) (code in
 	for {
 		select {
 		case s := <-signals:
-			g.signal(s.(syscall.Signal))
+			g.forward(s.(syscall.Signal))
 		case _, lost = <-stop:
 			if !lost {
 				g.killAll()
@@ -204,10 +211,17 @@ func (g *guarded) await(signals <-chan os.Signal, stop <-chan struct{}) (code in
 				continue
 			}
 			g.exited = true
+			// A signal to the supervisor's group can kill the command before the guard learns of it.
+			if s := exit.status.Signal(); slices.Contains(forwardedSignals, os.Signal(s)) {
+				g.received = s
+			}
 			if g.linger > 0 {
-				g.awaitDescendants(stop, lost)
+				g.awaitDescendants(nil, stop, lost)
 			} else if lost {
 				g.killAll()
+			} else if g.received != 0 {
+				g.signalOrphans()
+				g.awaitDescendants(signals, stop, true)
 			}
 			if exit.status.Signaled() {
 				return 128 + int(exit.status.Signal())
@@ -221,8 +235,9 @@ func (g *guarded) await(signals <-chan os.Signal, stop <-chan struct{}) (code in
 const groupPoll = 10 * time.Millisecond
 
 // awaitDescendants returns when the processes that the command has left behind have exited or been
-// killed. If they have been told to terminate, closing stop ends their time.
-func (g *guarded) awaitDescendants(stop <-chan struct{}, terminating bool) {
+// killed. If they have been told to terminate, closing stop ends their time. signals is nil if none
+// are to be forwarded.
+func (g *guarded) awaitDescendants(signals <-chan os.Signal, stop <-chan struct{}, terminating bool) {
 	var timeUp <-chan time.Time
 	if !terminating {
 		timeUp = time.After(g.linger)
@@ -232,7 +247,12 @@ func (g *guarded) awaitDescendants(stop <-chan struct{}, terminating bool) {
 		case _, more := <-exits:
 			if !more {
 				exits = nil
+			} else if signals != nil {
+				g.signalOrphans()
 			}
+		case s := <-signals:
+			g.forward(s.(syscall.Signal))
+			g.signalOrphans()
 		case <-time.After(groupPoll):
 		case _, open := <-stop:
 			if !open {
@@ -249,12 +269,50 @@ func (g *guarded) awaitDescendants(stop <-chan struct{}, terminating bool) {
 	}
 }
 
-// signal ignores errors: the command may have exited.
+// forward passes on a signal that the guard has received, unless the terminal has already sent it.
+func (g *guarded) forward(s syscall.Signal) {
+	g.received = s
+	clear(g.signaled)
+	if g.group == g.pid || !fromTerminal(s) {
+		g.signal(s)
+	}
+}
+
+// signal reaches the command and the descendants in its group. It ignores errors: they may have exited.
 func (g *guarded) signal(s syscall.Signal) {
-	if g.group {
+	if g.group == g.pid {
 		_ = syscall.Kill(-g.pid, s)
-	} else if !g.exited {
+		return
+	}
+	members := g.membersBelow(os.Getpid())
+	if !g.exited {
 		_ = syscall.Kill(g.pid, s)
+	}
+	for _, pid := range members {
+		if pid != g.pid {
+			_ = syscall.Kill(pid, s)
+		}
+	}
+}
+
+// membersBelow returns the descendants of parent in the command's group, parents first. It does not
+// look below a process in another group, such as a nested guard, which forwards signals itself.
+func (g *guarded) membersBelow(parent int) (pids []int) {
+	for _, pid := range children(parent) {
+		if group, _ := unix.Getpgid(pid); group == g.group {
+			pids = slices.Concat(pids, []int{pid}, g.membersBelow(pid))
+		}
+	}
+	return pids
+}
+
+// signalOrphans reaches the processes that have left the command's group, and have no parent to tell them.
+func (g *guarded) signalOrphans() {
+	for _, pid := range children(os.Getpid()) {
+		if group, _ := unix.Getpgid(pid); group != g.group && !g.signaled[pid] {
+			g.signaled[pid] = true
+			_ = syscall.Kill(pid, g.received)
+		}
 	}
 }
 
@@ -264,7 +322,7 @@ func (g *guarded) killAll() {
 	g.signal(syscall.SIGKILL)
 	for {
 		killed := false
-		for _, pid := range children() {
+		for _, pid := range children(os.Getpid()) {
 			killed = syscall.Kill(pid, syscall.SIGKILL) == nil || killed
 		}
 		if !killed {

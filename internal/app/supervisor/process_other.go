@@ -13,8 +13,6 @@ const canTerminate = false
 
 var forwardedSignals = []os.Signal{os.Interrupt}
 
-func fromTerminal(os.Signal) bool { return true }
-
 type guardLink struct{}
 
 // RunGuardIfRequested does nothing on this system.

@@ -24,15 +24,15 @@ func childAttributes(group int) *syscall.SysProcAttr {
 // adoptOrphans makes this process a subreaper: it becomes the parent of orphaned descendants.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// children returns the PIDs of this process's children.
-func children() (pids []int) {
+// children returns the PIDs of a process's children.
+func children(parent int) (pids []int) {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
 	names, _ := dir.Readdirnames(-1)
-	own := []byte(strconv.Itoa(os.Getpid()))
+	want := []byte(strconv.Itoa(parent))
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
 		if err != nil {
@@ -42,7 +42,7 @@ func children() (pids []int) {
 		// The command name, in parentheses, may contain any byte. The state and the parent PID
 		// follow it.
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) > 1 && bytes.Equal(fields[1], own) {
+		if len(fields) > 1 && bytes.Equal(fields[1], want) {
 			pids = append(pids, pid)
 		}
 	}

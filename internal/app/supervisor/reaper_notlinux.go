@@ -23,4 +23,4 @@ func childAttributes(group int) *syscall.SysProcAttr {
 
 func adoptOrphans() {}
 
-func children() []int { return nil }
+func children(int) []int { return nil }

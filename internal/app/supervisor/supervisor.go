@@ -116,8 +116,8 @@ func Start(command Command) (*Process, error) {
 }
 
 // Wait forwards signals to the command until it exits, and returns the exit code that a shell would
-// report. If the lease is lost first, Wait sends SIGTERM, kills the command and its descendants
-// when [Lease.TrustLeft] has elapsed, and returns [Lease.Err].
+// report. After a signal, Wait also waits for the command's descendants. If the lease is lost first,
+// Wait sends SIGTERM, kills them all when [Lease.TrustLeft] has elapsed, and returns [Lease.Err].
 func (p *Process) Wait(signals <-chan os.Signal) (code int, lost error) {
 	var trustOver <-chan time.Time
 	defer p.kill()
@@ -125,9 +125,7 @@ func (p *Process) Wait(signals <-chan os.Signal) (code int, lost error) {
 	for {
 		select {
 		case s := <-signals:
-			if p.ownGroup || !fromTerminal(s) {
-				_ = p.cmd.Process.Signal(s) // it may have exited
-			}
+			_ = p.cmd.Process.Signal(s) // it may have exited
 		case <-leaseLost:
 			leaseLost = nil
 			p.terminate()

@@ -79,9 +79,10 @@ The command can still outlive its lease if the machine is suspended, so the reso
 that it writes to should check its fencing token. Processes that it starts through systemd
 or a container engine are not supervised.
 
-If stdin is not a terminal, the command leads its own process group and signals go to
-the whole group. Otherwise it stays in the terminal's group, which receives Ctrl-C
-directly. Processes left running after the command exits are not covered by the lease.`,
+If stdin is not a terminal, the command leads its own process group. Otherwise it stays
+in the terminal's group, which receives Ctrl-C directly. Signals also go to the command's
+descendants, and the lease is then held until they have exited too. Without a signal,
+processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold locks/nightly --register -- ./backup.sh
   holdfast lease hold locks/leader --register --wait -- ./scheduler
   holdfast lease hold locks/order-42 --register --max-wait 10s -- ./ship.sh 42
