@@ -38,6 +38,7 @@ func (s *site) hold(script string, flags ...string) *held {
 	h.holder = exec.Command(binary, append(args, "--", "sh", "-c", script)...)
 	h.holder.Dir, h.holder.Stderr = h.dir, &h.stderr
 	h.holder.ExtraFiles = s.inherited
+	h.holder.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // out of the foreground, if the tests run in a terminal
 	h.holder.Env = append(os.Environ(), "HOLDFAST_ADDRS="+strings.Join(s.cluster.Addrs(), ","))
 	// A command that outlives it has its stderr, and must not hold the test up.
 	h.holder.WaitDelay = time.Second

@@ -86,3 +86,12 @@ func TestLeaseHold_AwaitsDescendantsAfterSignal(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaseHold_CommandReadsTheTerminalDespiteOtherStdin(t *testing.T) {
+	t.Parallel()
+	paralleltest.Await(t)
+	w, keyboard := newSite(t, 1).holdScript(t, `read -r word < /dev/tty; echo "$word" > heard`, true, false)
+	_, err := keyboard.WriteString("sesame\n")
+	w.check(err)
+	w.awaitText("heard", "sesame")
+}

@@ -1,6 +1,7 @@
 package leasecmd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -79,8 +80,9 @@ The command can still outlive its lease if the machine is suspended, so the reso
 that it writes to should check its fencing token. Processes that it starts through systemd
 or a container engine are not supervised.
 
-If stdin is not a terminal, the command leads its own process group. Otherwise it stays
-in the terminal's group, which receives Ctrl-C directly. Signals also go to the command's
+If stdin is a terminal, or on Linux if holdfast starts in a terminal's foreground, the
+command stays in holdfast's process group, and gets SIGINT and SIGQUIT only through that
+group, as from Ctrl-C. Otherwise it leads its own. Signals also go to the command's
 descendants, and the lease is then held until they have exited too. Without a signal,
 processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold locks/nightly --register -- ./backup.sh
@@ -166,8 +168,8 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 	}
 
 	child, err := supervisor.Start(supervisor.Command{
-		Args: command, Env: g.commandEnv(processID, flags.slots, lease.Lease()), OwnGroup: !g.term.Interactive(),
-		Lease: lease, StopTime: flags.grace,
+		Args: command, Env: g.commandEnv(processID, flags.slots, lease.Lease()),
+		OwnGroup: !g.term.Interactive() && !inForeground(), Lease: lease, StopTime: flags.grace,
 		Stdin: g.term.Stdin, Stdout: g.term.Stdout, Stderr: g.term.Stderr,
 	})
 	code := 0
@@ -181,6 +183,15 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		return cmdline.ExitStatus(cmdline.ExitLost)
 	}
 	return cmdline.ExitStatus(code)
+}
+
+// inForeground reports whether a command in this process's group can read /dev/tty, as ssh and sudo do.
+// It is false without Linux's /proc, where the guard needs a separate group to find the descendants.
+func inForeground() bool {
+	stat, _ := os.ReadFile("/proc/self/stat")
+	const pgrp, tpgid = 2, 5 // among the fields after the name, which is in parentheses
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	return len(fields) > tpgid && bytes.Equal(fields[pgrp], fields[tpgid])
 }
 
 // commandEnv returns the variables of the command, which replace those of an enclosing `lease hold`.
