@@ -55,12 +55,12 @@ func TestLeaseHold_AwaitsDescendantsAfterSignal(t *testing.T) {
 			t.Parallel()
 			w, keyboard := s.holdScript(t, c.prefix+server, c.terminal, c.terminal)
 			w.awaitText("pid", "\n")
-			want := 128 + int(syscall.SIGTERM)
+			want := "exit status 143"
 			if c.ctrlC {
 				_, err := keyboard.WriteString("\x03")
 				w.check(err)
 				w.awaitText("signals", "INT\n")
-				want = 128 + int(syscall.SIGINT)
+				want = "signal: interrupt" // which ends a shell's loop
 			} else {
 				w.check(w.process.Process.Signal(syscall.SIGTERM))
 				w.awaitText("signals", "TERM\n")
@@ -74,15 +74,16 @@ func TestLeaseHold_AwaitsDescendantsAfterSignal(t *testing.T) {
 			}
 			if c.lose {
 				w.must("lease", "release", "--force", t.Name())
-				want = cmdline.ExitLost
+				want = "exit status 4"
 			} else {
 				w.check(os.WriteFile(filepath.Join(w.dir, "done"), nil, 0o600))
 			}
 			w.awaitKilled()
 			<-w.exited
-			if code := w.process.ProcessState.ExitCode(); code != want {
-				t.Errorf("exit code %d, want %d", code, want)
+			if state := w.process.ProcessState.String(); state != want {
+				t.Errorf("%s, want %s", state, want)
 			}
+			w.must("lease", "hold", t.Name(), "--register", "--", "true")
 		})
 	}
 }

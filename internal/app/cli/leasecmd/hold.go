@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -147,6 +148,13 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 
 // hold claims the lease, runs the command, and releases the lease.
 func (g *group) hold(ctx context.Context, s remote.Server, processID string, flags holdFlags, command []string) error {
+	code := 0
+	// After the release.
+	defer func() {
+		if code == 128+int(syscall.SIGINT) && ctx.Err() != nil {
+			dieFromInterrupt()
+		}
+	}()
 	supervisor.RestoreIgnoredSignals()
 	// Before the claim, so that no signal is lost.
 	signals := make(chan os.Signal, 16)
@@ -172,7 +180,6 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		OwnGroup: !g.term.Interactive() && !inForeground(), Lease: lease, StopTime: flags.grace,
 		Stdin: g.term.Stdin, Stdout: g.term.Stdout, Stderr: g.term.Stderr,
 	})
-	code := 0
 	if err == nil {
 		code, err = child.Wait(signals)
 	} else if lease.Err() == nil {
@@ -183,6 +190,14 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		return cmdline.ExitStatus(cmdline.ExitLost)
 	}
 	return cmdline.ExitStatus(code)
+}
+
+// dieFromInterrupt makes a calling shell end its loop or script, which the exit code 130 would not.
+func dieFromInterrupt() {
+	signal.Reset(os.Interrupt)
+	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(os.Interrupt) == nil {
+		time.Sleep(time.Second) // another thread may receive the signal
+	}
 }
 
 // inForeground reports whether a command in this process's group can read /dev/tty, as ssh and sudo do.
