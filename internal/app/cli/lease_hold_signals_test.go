@@ -40,14 +40,14 @@ func TestLeaseHold_AwaitsDescendantsAfterSignal(t *testing.T) {
 	s := newSite(t, 1)
 	// The server notes each signal, and exits once the file "done" exists.
 	const server = `sh -c 'for s in TERM INT HUP; do trap "echo $s >> signals" $s; done
-		echo $$ > pid; while [ -e pid -a ! -e done ]; do sleep 0.02; done'; true`
+		echo $$ > pid; while [ -e pid -a ! -e done ]; do sleep 0.02; done' & wait`
 	for name, c := range map[string]struct {
 		prefix                string
 		terminal, ctrlC, lose bool
 	}{
 		"own group":         {},
 		"terminal":          {terminal: true},
-		"Ctrl-C":            {terminal: true, ctrlC: true},
+		"Ctrl-C":            {prefix: "env --default-signal=INT ", terminal: true, ctrlC: true},
 		"outside the group": {prefix: "setsid "},
 		"lost meanwhile":    {lose: true},
 	} {
