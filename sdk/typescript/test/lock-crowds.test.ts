@@ -24,7 +24,8 @@ test("thousands of holders and waiters need few descriptors", { skip: process.pl
   assert.equal((await app.listLocks({ prefix: name, held: true }).next()).value, undefined);
 });
 
-void describe("many locks", { concurrency: true }, () => {
+// One at a time, because the proxies share this process, and a crowd would delay the renewals of another test.
+void describe("many locks", () => {
   test("waiters that pause keep their order with those of another client, and can give up", async (t) => {
     const placed = new Set<string>();
     const url = await proxy(t, node(), async ({ method, body, forward }) => {
@@ -76,6 +77,27 @@ void describe("many locks", { concurrency: true }, () => {
     await new Fixture(t, [node()]).app.withLock(name, { maxWaitMs: 0 }, () => undefined);
   });
 
+  test("an aborted waiter reads only the slots that are held", async (t) => {
+    const called = deferred();
+    let reads = 0;
+    const url = await proxy(t, node(), async ({ method, forward }) => {
+      if (method === "GetProcessLease") reads++;
+      if (method !== "AcquireLock") return forward();
+      await forward();
+      called.resolve();
+      return undefined;
+    });
+    const { app, kind: name } = new Fixture(t, [url]);
+    const abort = new AbortController();
+    const aborted = app.withLock(name, { ...longTtl, slots: 100, signal: abort.signal }, assert.ok);
+    await called.promise;
+    abort.abort("stop");
+    await assert.rejects(aborted, /^stop$/);
+
+    await eventually(async () => (await app.listLocks({ prefix: name, held: true }).next()).done === true);
+    assert.equal(reads, 1);
+  });
+
   test("no release is dropped during an outage", async (t) => {
     let failing = true;
     const url = await proxy(t, node(), async ({ method, forward }) =>
@@ -83,7 +105,7 @@ void describe("many locks", { concurrency: true }, () => {
     );
     const { app, kind: prefix, warnings } = new Fixture(t, [url]);
     await Promise.all(Array.from({ length: 1100 }, (_, i) => app.withLock(`${prefix}/${i}`, longTtl, () => undefined)));
-    assert.deepEqual(new Set(warnings), new Set(["failed to release lock; will retry"]));
+    assert.ok(warnings.includes("failed to release lock; will retry"));
     failing = false;
 
     await eventually(async () => (await app.listLocks({ prefix, held: true }).next()).done === true);

@@ -17,6 +17,10 @@ const maxCallWaitMs = 2000;
 const holderCheckMs = 250;
 /** How long after the limit of the wait a failed call is repeated. It covers an election. */
 const limitGraceMs = 2000;
+/** How long the last call of a limited wait may queue for a connection. */
+const overtimeMs = 30_000;
+/** Spaces the calls of waiters that get no long poll. The leader keeps a place slightly longer. */
+const extraPauseMs = 800;
 /** How many waiters of one lock keep calling, plus one for each slot. The others get a place, and then pause. */
 const maxActiveWaiters = 16;
 
@@ -85,7 +89,8 @@ export class LockWaiter {
       try {
         const mayWait = this.#active && !longPolls.full;
         const calls = mayWait ? longPolls : shortCalls;
-        const { outcome, sentAt, last } = await calls.run(() => this.#acquire(mayWait), this.#signal);
+        await this.#awaitConnection(calls);
+        const { outcome, sentAt, last } = await this.#acquire(mayWait).finally(() => calls.release());
         if (outcome.acquired) return await this.#accept(outcome.acquired, sentAt);
         failures = 0;
         const { holder } = outcome;
@@ -97,7 +102,8 @@ export class LockWaiter {
           this.#active = await activeWaiters.acquire(this.#signal, Math.max(0, this.#leftMs));
           continue;
         }
-        delayMs = Math.min(outcome.retry_after_ms, Math.max(0, this.#leftMs));
+        const extraMs = mayWait ? 0 : Math.min(extraPauseMs, this.#request.ttlMs / 4);
+        delayMs = Math.min(outcome.retry_after_ms + extraMs, Math.max(0, this.#leftMs));
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
         if (!isTemporary(error) || this.#leftMs + limitGraceMs <= 0) throw error;
@@ -109,6 +115,13 @@ export class LockWaiter {
       }
       await sleep(delayMs, undefined, { signal: this.#signal });
     }
+  }
+
+  async #awaitConnection(calls: Semaphore): Promise<void> {
+    if (await calls.acquire(this.#signal, Math.max(0, this.#leftMs) + overtimeMs)) return;
+    this.#signal.throwIfAborted();
+    const message = "earlier calls for locks still occupy this client's connections: try again";
+    throw new HoldfastError("NoLeader", message, { definite: true });
   }
 
   /** If the renewal of a late grant fails, the next call returns the same lease, unless that has expired. */
@@ -171,7 +184,7 @@ export class LockWaiter {
     const { liveness } = this.#owner;
     // Of a semaphore's holders, the leader reports one on this host if there is any, but that one may be alive.
     if (!holder || !onSameHost(holder.owner.liveness, liveness)) return false;
-    for (const observed of this.#ids.length > 1 ? await this.#readSlots() : [holder]) {
+    for (const observed of this.#ids.length > 1 ? await this.#readSlots(this.#signal) : [holder]) {
       if (this.#denied.has(observed.fencing_token) || !isDead(observed.owner.liveness, liveness)) continue;
       const request = { process_id: observed.process_id, observed, verdict: "dead" };
       const outcome = await this.#claim<wire.ClaimOutcome>("ReclaimProcessLease", request, await this.#freshSession());
@@ -185,13 +198,13 @@ export class LockWaiter {
   }
 
   /** A list has no livenesses, so each new lease is read once. */
-  async #readSlots(): Promise<wire.ProcessLease[]> {
+  async #readSlots(signal?: AbortSignal): Promise<wire.ProcessLease[]> {
     const filter = { prefix: `${this.#request.name}/slot-`, held: true };
-    const { locks } = await this.#cluster.send<{ locks: wire.LockStatus[] }>("ListLocks", { filter }, this.#signal);
+    const { locks } = await this.#cluster.send<{ locks: wire.LockStatus[] }>("ListLocks", { filter }, signal);
     const leases = new Map<number, wire.ProcessLease>();
     for (const { name, fencing_token } of locks) {
       if (!this.#ids.includes(name)) continue;
-      const lease = this.#slotLeases.get(fencing_token) ?? (await this.#readLease(name, this.#signal));
+      const lease = this.#slotLeases.get(fencing_token) ?? (await this.#readLease(name, signal));
       if (lease) leases.set(lease.fencing_token, lease);
     }
     this.#slotLeases = leases;
@@ -220,8 +233,7 @@ export class LockWaiter {
     if (!this.#maybeGranted) return;
     await this.#cluster.release(this.#request.name, this.#logger, async () => {
       await this.#closeSession();
-      for (const id of this.#ids) {
-        const lease = await this.#readLease(id);
+      for (const lease of this.#request.slots ? await this.#readSlots() : [await this.#readLease(this.#request.name)]) {
         if (lease?.owner.incarnation_id === this.#owner.incarnation_id) await complete(this.#cluster, lease);
       }
     });

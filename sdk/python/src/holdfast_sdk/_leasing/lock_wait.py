@@ -21,6 +21,8 @@ _RETRIED = (*TRANSIENT, "LeaseExpired")
 """The last means that a grant has arrived too late to be renewed."""
 _CALL_WAIT_SECONDS = 2
 _RECLAIM_WAIT_SECONDS = 0.25
+_EXTRA_PAUSE_SECONDS = 0.8
+"""Spaces the calls of waiters that get no long poll. The leader keeps a place slightly longer."""
 _OVERTIME_SECONDS = 30
 """How long the last call of a limited wait may queue for a connection."""
 # A session expires 15 minutes after its last write, and a waiter that noticed this only when its
@@ -144,10 +146,13 @@ class Waiter:
             reason = "earlier calls for locks still occupy this client's connections: try again"
             raise ClusterError("Unavailable", reason, definite=True) from None
         try:
-            return await self._acquire(wait)
+            delay = await self._acquire(wait)
         finally:
             self._return_session()
             connections.release()
+        if delay is not None and connections is shared.later_polls:
+            delay += min(_EXTRA_PAUSE_SECONDS, self._request.ttl / 4)
+        return delay
 
     async def _acquire(self, wait: float) -> float | None:
         request = self._request
