@@ -40,19 +40,17 @@ func (p *process) lockName() (name string, isSlot bool) {
 }
 
 // boundOf returns how many holders a claim of p allows, or 0 if it sets no bound. lock and slots are
-// those of [ClaimProcessLease].
+// those of [ClaimProcessLease]. A plain claim can use any externally owned process as a lock, as the
+// previous release's `lease hold` does.
 func (p *process) boundOf(lock bool, slots uint32) uint32 {
 	if _, isSlot := p.lockName(); isSlot {
 		return slots
 	}
-	return uint32(one(lock || p.lock))
+	return uint32(one(lock || p.common.Disposition == registry.ExternallyOwned))
 }
 
-// leaseBound is like boundOf for the present lease. An externally owned process may have been taken as
-// a lock by a plain claim, or below [LockFormat], so its holder counts as that of a lock.
-func (p *process) leaseBound() uint32 {
-	return cmp.Or(p.lease.Bound, p.boundOf(p.common.Disposition == registry.ExternallyOwned, 0))
-}
+// leaseBound is like boundOf for the present lease.
+func (p *process) leaseBound() uint32 { return cmp.Or(p.lease.Bound, p.boundOf(false, 0)) }
 
 // leasedUnder returns the lock and the slots of a name that have a lease, even an expired one.
 func (s *state) leasedUnder(name string) (leased []*process) {
@@ -109,7 +107,10 @@ func (s *state) withinBound(p *process, c Command, bound uint32, grant func() Re
 	if s.Format < LockFormat || bound == 0 && !p.lock {
 		return grant()
 	}
-	name, _ := p.lockName()
+	name, isSlot := p.lockName()
+	if isSlot && !s.callerMayUse(c, name) { // a slot would block the lock of another kind
+		return refuse(registry.CodePermissionDenied, registry.Fields{ProcessID: name})
+	}
 	var holders Holders
 	var holder *process
 	var expired []*process

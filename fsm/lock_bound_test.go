@@ -81,7 +81,7 @@ func TestClaim_SupersedesTheExpiredLeasesOfItsName(t *testing.T) {
 	r.refused(r.fenced(note("n", "2", ""), fence), registry.CodeFenced)
 }
 
-func TestClaim_LeavesTheContractOfAnotherProcess(t *testing.T) {
+func TestClaim_BoundsAnExternalProcessThatIsNoLock(t *testing.T) {
 	r := newRigAt(t, LockFormat)
 	r.must(registering(rules.LockRegistration("n", "")))
 	r.must(registering(rules.SlotRegistration("n/slot-0", "")))
@@ -90,7 +90,18 @@ func TestClaim_LeavesTheContractOfAnotherProcess(t *testing.T) {
 	r.passLeaseTime(5000)
 	want(t, "a slot is busy after the expiry", r.must(acquiring("n/slot-0", 2, "b")).Busy, false)
 	r.done(r.fenced(note("n", "1", ""), fence))
-	want(t, "a plain claim is busy", r.must(claim("n", 5000, "c")).Busy, false)
+	want(t, "a plain claim is busy", r.must(claim("n", 5000, "c")).Busy, true)
+}
+
+func TestClaim_DeniesASlotBesideALockOfAnotherKind(t *testing.T) {
+	r := newRigAt(t, LockFormat)
+	r.token("mail", registry.Token{Role: registry.RoleApp, Kinds: []string{"mail"}})
+	r.must(registering(rules.LockRegistration("taken", "sms")))
+	for _, name := range []string{"taken", "free"} {
+		r.must(registering(rules.SlotRegistration(name+"/slot-0", "mail")))
+	}
+	r.refused(r.by("mail", acquiring("taken/slot-0", 2, "a")), registry.CodePermissionDenied)
+	r.done(r.by("mail", acquiring("free/slot-0", 2, "a")))
 }
 
 func TestClaim_HasNoBoundInTheOldFormat(t *testing.T) {

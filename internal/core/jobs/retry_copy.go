@@ -72,6 +72,9 @@ func (r Retry) Do(ctx context.Context, id string) (Retried, error) {
 	}
 	r.Suffix = cmp.Or(r.Suffix, strings.ToLower(rand.Text()[:rules.RandomSuffixLength]))
 	switch completed := job.Status.State == registry.StateCompleted; {
+	case job.Lock:
+		return Retried{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: id, Field: rules.FieldLock},
+			"`%s` is a finished lock, which a copy cannot replace: to use its name again, delete it with `holdfast process prune`", id)
 	case completed && !r.Again && !r.Lenient: // the caller may have seen only a failure or a backoff
 		return Retried{Job: job, Needless: true}, nil
 	case job.Runs.FailureOf != nil:

@@ -50,22 +50,17 @@ func (op ClaimLock) step(s *State) Answer {
 	})
 }
 
-// plainBound is the bound of a claim or a reclaim by ID, or 0 for none.
+// plainBound is the bound of a claim or a reclaim by ID, or 0 for none. Any externally owned process
+// may be in use as a lock.
 func (p *Process) plainBound() uint32 {
-	if p.Marked && !p.IsSlot() {
+	if p.Registration.Disposition == registry.ExternallyOwned && !p.IsSlot() {
 		return 1
 	}
 	return 0
 }
 
-// HolderBound is how many holders the lease of p allows, or 0 for any number. Any externally owned process
-// may be in use as a lock.
-func (p *Process) HolderBound() uint32 {
-	if p.Registration.Disposition == registry.ExternallyOwned && !p.IsSlot() {
-		return cmp.Or(p.Lease.Bound, 1)
-	}
-	return p.Lease.Bound
-}
+// HolderBound is how many holders the lease of p allows, or 0 for any number.
+func (p *Process) HolderBound() uint32 { return cmp.Or(p.Lease.Bound, p.plainBound()) }
 
 // OthersOfName returns the other processes that hold or have held the name of p, by ID.
 func (s *State) OthersOfName(p *Process) (others []*Process) {

@@ -149,6 +149,8 @@ def test_an_unlimited_wait_for_oneself_is_an_error(cluster, app, name, outer, in
             stack.enter_context(app.lock(name, slots=slots))
         with pytest.raises(RuntimeError, match="already held by this thread"):
             take(Holdfast(cluster.urls), name, slots=inner)
+        with pytest.raises(RuntimeError, match="already held by this task"):
+            asyncio.run(app.lock(name, slots=inner).__aenter__())
     take(app, name, slots=inner)
 
 

@@ -229,3 +229,20 @@ def test_gunicorn_with_gevent_makes_first_calls_and_keeps_a_lock(kind, python, t
     finally:
         server.send_signal(signal.SIGQUIT)  # a kill would leave its worker behind
         server.wait()
+
+
+@pytest.mark.parametrize("patched_first", [True, False])
+def test_gevent_resolves_host_names_whenever_it_patches(cluster, kind, python, patched_first):
+    patch = "monkey.patch_all()"
+    lines = [
+        "from gevent import monkey",
+        patch if patched_first else "",
+        "from holdfast_sdk import Holdfast",
+        "def take(host='127.0.0.1'):",
+        f"    app = Holdfast([{cluster.urls[0]!r}.replace('127.0.0.1', host)])",
+        f"    with app.lock({kind!r}, max_wait=0): pass",
+        "take()",
+        "" if patched_first else patch,
+        "take('localhost')",
+    ]
+    assert_exits(python("-c", "\n".join(lines)), 0)

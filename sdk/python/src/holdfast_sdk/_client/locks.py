@@ -239,7 +239,9 @@ class Lock:
             raise RuntimeError(f"this Lock has been used: call lock({self.name!r}) for each block")
         task = asyncio.current_task() if asyncio._get_running_loop() else None
         user = task or threading.current_thread()
-        entered = [lock for lock in _entered.get() if lock._user is user]
+        # A task also blocks a sync block that has started its loop, as with `asyncio.run`.
+        users = user, threading.current_thread()
+        entered = [lock for lock in _entered.get() if lock._user in users]
         if self._request.max_wait == math.inf and self._is_blocked_by(entered):
             raise RuntimeError(
                 f"lock `{self.name}` is already held by this {'task' if task else 'thread'}, which "

@@ -15,11 +15,13 @@ import functools
 import logging
 import os
 import selectors
+import socket
 import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
+from types import ModuleType
 from typing import Any, cast
 
 import aiohttp
@@ -56,16 +58,24 @@ def run_in_new_thread[T](
             future.set_exception(error)
 
     try:
-        threads.start_new_thread(work, ())  # Thread.start would wait, and so let greenlets run
+        # Thread.start would wait, and so let greenlets run. A greenlet in place of the thread would
+        # never run under a loop that is older than gevent's patches.
+        _unpatched("start_new_thread")(work, ())
     except RuntimeError:  # the interpreter is shutting down
         work()
     return asyncio.wrap_future(future, loop=loop)
 
 
-def _unpatched(name: str) -> Any:
+def _unpatched(name: str, module: ModuleType = threads) -> Any:
     """With gevent's `_thread`, any blocking call of the program would stop the renewals."""
     monkey = sys.modules.get("gevent.monkey")
-    return monkey.get_original("_thread", name) if monkey else getattr(threads, name)
+    return monkey.get_original(module.__name__, name) if monkey else getattr(module, name)
+
+
+def _look_up(loop: asyncio.AbstractEventLoop, *address: object, **hints: int) -> Awaitable[Any]:
+    """Avoids gevent's resolver, which would create a hub for each thread that looks up a name."""
+    look_up = functools.partial(_unpatched("getaddrinfo", socket), *address, **hints)
+    return run_in_new_thread(loop, look_up)
 
 
 class _Thread:
@@ -127,6 +137,7 @@ class _Thread:
             self._select, selector.select = selector.select, self._select_unseen
             loop: Any = asyncio.SelectorEventLoop(selector)
             loop.run_in_executor = lambda _, *call: run_in_new_thread(loop, *call)
+            loop.getaddrinfo = functools.partial(_look_up, loop)
             self.loop = loop
         except Exception as error:
             self._error = error

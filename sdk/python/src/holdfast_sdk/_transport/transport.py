@@ -45,6 +45,7 @@ _ACCEPTED = {
     "GetProcessLease": "view",  # or the lock's queue would leave gaps for a client that polls
     "UpdateProcess": "large-values, without-locks",
     "ContinueProcess": "large-values, without-locks",
+    "RaiseBudget": "without-locks",
 }
 
 error_codes: ContextVar[set[str] | None] = ContextVar("error_codes", default=None)
