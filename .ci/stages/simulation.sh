@@ -69,5 +69,5 @@ stage-simulation-campaign() {
 # This mode cannot run without the overlay.
 stage-consensus-campaign() {
 	supports_overlay || return 0
-	"$scratch/jepsen" simulate --consensus --cpu-time 1h --require 'deposed-read,snapshot-sent,torn-append,lock,lock-slot,lock-canceled,lock-deleted,lock-observed,crash-in-write,stall-in-write,delayed-message,duplicate-message,member-replaced'
+	"$scratch/jepsen" simulate --consensus --cpu-time 1h --require 'deposed-read,snapshot-sent,torn-append,lock,lock-slot,lock-mixed,lock-canceled,lock-deleted,lock-observed,crash-in-write,stall-in-write,delayed-message,duplicate-message,member-replaced'
 }

@@ -393,3 +393,14 @@ func testLimitWithLocks(t *testing.T, s *lockScene) {
 	s.sees("queue", "email 1 0 0 0")
 	s.sees("lease next --kind email --owner worker --ttl 1m", "mail-1")
 }
+
+func TestProcessRetry_RejectsAFinishedLock(t *testing.T) {
+	t.Parallel()
+	s := newLockScene(t)
+	s.must("lease", "release", "--force", heldLock)
+	s.sees("process cancel "+heldLock, "is a lock")
+	s.must("process", "cancel", "--force", heldLock)
+	if code, text := s.output("process retry " + heldLock); code == cmdline.ExitOK || !strings.Contains(text, "process prune") {
+		t.Errorf("the retry exits with %d: %s", code, text)
+	}
+}
