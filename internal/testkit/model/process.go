@@ -251,7 +251,7 @@ func (s *State) isNeglected(p *Process) bool {
 		return false
 	}
 	for _, other := range s.Processes {
-		if s.isDue(p) && other.State == registry.StateRunning && !s.isIdle(other) && other.Registration.Identity.Kind == p.Registration.Identity.Kind {
+		if s.isDue(p) && other.State == registry.StateRunning && !s.isIdle(other) && !other.IsLock() && other.Registration.Identity.Kind == p.Registration.Identity.Kind {
 			return false
 		}
 	}
