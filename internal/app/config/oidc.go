@@ -155,8 +155,6 @@ func (f *issuerFile) decode(mapping *yaml.Node, into fields, required ...string)
 			return f.errorf(key.Line, key.Value, "unknown key; valid keys are %s", keys)
 		case slices.Contains(seen, key.Value):
 			return f.errorf(key.Line, key.Value, "duplicate key")
-		case lacksValue && isClientList: // without the key, other clients' ID tokens would sign in
-			return f.errorf(key.Line, key.Value, "the value or one of its entries is empty: list the further clients, or write [] to allow none")
 		case lacksValue:
 			return f.errorf(key.Line, key.Value, "the value or one of its entries is empty: fill it in, or remove it")
 		case value.Decode(target) != nil:

@@ -24,8 +24,7 @@ type Issuer struct {
 	Alias    string
 	URL      string
 	Audience string
-	// Clients are the further clients whose tokens are accepted. An empty list accepts none, whereas
-	// nil accepts any client's ID tokens for the audience.
+	// Clients are the further clients whose tokens are accepted.
 	Clients []string
 	// NameClaim is "email" or "oid" to name people by that claim instead of their subject.
 	NameClaim string
@@ -70,14 +69,13 @@ var algorithms = []jose.SignatureAlgorithm{
 
 // Verifier verifies the ID tokens of some issuers. It is safe for concurrent use.
 type Verifier struct {
-	byURL    map[string]*keyCache
-	warnings clientWarnings
+	byURL map[string]*keyCache
 }
 
 // NewVerifier returns a verifier, which contacts an issuer only when it needs its keys, and until ctx
 // is canceled.
 func NewVerifier(ctx context.Context, issuers []Issuer, logger *slog.Logger) *Verifier {
-	v := &Verifier{byURL: make(map[string]*keyCache), warnings: clientWarnings{logger: logger}}
+	v := &Verifier{byURL: make(map[string]*keyCache)}
 	for _, issuer := range issuers {
 		v.byURL[issuer.URL] = newKeyCache(ctx, &issuer, logger)
 	}
@@ -122,24 +120,19 @@ func (v *Verifier) Verify(ctx context.Context, idToken string, now time.Time) (P
 	case token.IssuedAt.After(now.Add(maxClockSkew)): // no revocation would cover it
 		return Person{}, invalid(fmt.Errorf("it was issued at %v, which is in the future: check the clocks", token.IssuedAt.UTC()))
 	}
-	return v.admit(cache.issuer, token, parsed.Headers[0])
+	return cache.issuer.admit(token)
 }
 
 // admit applies an issuer's settings to a token whose signature and times are valid.
-func (v *Verifier) admit(issuer *Issuer, token *gooidc.IDToken, header jose.Header) (Person, error) {
+func (i *Issuer) admit(token *gooidc.IDToken) (Person, error) {
 	var claims map[string]any
 	if err := token.Claims(&claims); err != nil {
 		return Person{}, invalid(err)
 	}
-	client := clientOf(token.Audience, claims)
-	if err := issuer.checkClient(client, token.Audience, isAccessToken(header, claims)); err != nil {
+	if err := i.checkClient(clientOf(token.Audience, claims), token.Audience); err != nil {
 		return Person{}, err
 	}
-	person, err := issuer.personOf(token, claims)
-	if err == nil && !issuer.trusts(client) {
-		v.warnings.warnOnce(issuer.Alias, client)
-	}
-	return person, err
+	return i.personOf(token, claims)
 }
 
 func invalid(why error) error {

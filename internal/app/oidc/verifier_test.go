@@ -78,7 +78,7 @@ func TestVerify_FirstExactRuleWins(t *testing.T) {
 		"a subject before group": {claims{"groups": []string{"finance"}}, "oidc/corp/ann observer [] [group/corp/finance]"},
 		"a group before subject": {claims{"groups": []string{"sre", "a/b", "sre"}}, "oidc/corp/ann operator [] [group/corp/a/b group/corp/sre]"},
 		"one group as a string":  {claims{"sub": "bob", "groups": "finance"}, "oidc/corp/bob approver [refund] [group/corp/finance]"},
-		"several audiences":      {claims{"aud": []string{"other", issuertest.Audience}}, ann},
+		"several audiences":      {claims{"aud": []string{"other", issuertest.Audience}, "azp": issuertest.Audience}, ann},
 		"no rule":                {claims{"sub": "bob"}, "PermissionDenied"},
 		"similar names":          {claims{"sub": "Ann", "groups": []string{"SRE", "sre2", "/sre"}}, "PermissionDenied"},
 		"empty and odd groups":   {claims{"sub": "bob", "groups": []any{"", 1, nil, []string{"sre"}}}, "PermissionDenied"},
