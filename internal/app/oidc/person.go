@@ -17,8 +17,7 @@ func (i *Issuer) personOf(token *gooidc.IDToken, claims map[string]any) (Person,
 	if err != nil {
 		return Person{}, err
 	}
-	groupsClaim := claimAt(claims, i.GroupsClaim)
-	groups := stringsIn(groupsClaim)
+	groups := stringsIn(claimAt(claims, i.GroupsClaim))
 	if size := len(strings.Join(groups, "")); size > maxGroupBytes {
 		return Person{}, denied("the groups of %s take %d bytes, and the limit is %d: make the identity provider send only the relevant ones", name, size, maxGroupBytes)
 	}
@@ -31,7 +30,7 @@ func (i *Issuer) personOf(token *gooidc.IDToken, claims map[string]any) (Person,
 	})
 	if len(matching) == 0 {
 		return Person{}, denied("%s has no role: ask an operator for a rule that matches the subject %q, or one of the groups [%s] in the claim %q%s",
-			name, subject, rules.CutText(strings.Join(groups, ", "), maxQuotedBytes), strings.Join(i.GroupsClaim, "."), i.groupsHint(groupsClaim))
+			name, subject, rules.CutText(strings.Join(groups, ", "), maxQuotedBytes), strings.Join(i.GroupsClaim, "."), i.groupsHint(claims))
 	}
 	rule := matching[0]
 	if i.CombineKinds {
@@ -50,11 +49,15 @@ func (i *Issuer) personOf(token *gooidc.IDToken, claims map[string]any) (Person,
 }
 
 // groupsHint explains a claim of groups that the token lacks, and is otherwise empty.
-func (i *Issuer) groupsHint(groupsClaim any) string {
-	if groupsClaim != nil {
+func (i *Issuer) groupsHint(claims map[string]any) string {
+	if claimAt(claims, i.GroupsClaim) != nil {
 		return ""
 	}
 	hint := ", which the ID token lacks"
+	// In place of the groups, Entra ID names a source for them or, in the implicit flow, sets hasgroups.
+	if claimAt(claims["_claim_names"], i.GroupsClaim) != nil || claims["hasgroups"] == true && i.GroupsClaim[0] == "groups" {
+		return hint + " because of a group overage (over 200 groups in Entra ID): an operator must make the provider send only the groups assigned to the application, or use app roles"
+	}
 	if len(i.GroupsClaim) == 1 && strings.Contains(i.GroupsClaim[0], ".") {
 		hint += "; for a nested claim, groups-claim must be a list, such as [realm_access, roles]"
 	}

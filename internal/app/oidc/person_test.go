@@ -42,6 +42,25 @@ func TestVerify_NestedGroups(t *testing.T) {
 	r.want("no object on the path", r.Sign(claims{"sub": "bob", "realm_access": "sre", "roles": "sre"}), "PermissionDenied", 1)
 }
 
+func TestVerify_NamesAGroupOverage(t *testing.T) {
+	r := newRig(t)
+	source := claims{"src1": claims{"endpoint": r.URL + "/getMemberObjects"}}
+	for name, test := range map[string]struct {
+		claims  claims
+		overage bool
+	}{
+		"over 200 groups":   {claims{"sub": "bob", "_claim_names": claims{"groups": "src1"}, "_claim_sources": source}, true},
+		"the implicit flow": {claims{"sub": "bob", "hasgroups": true}, true},
+		"another claim":     {claims{"sub": "bob", "_claim_names": claims{"address": "src1"}, "_claim_sources": source}, false},
+		"no groups":         {claims{"sub": "bob"}, false},
+	} {
+		text := r.errorFor(r.Sign(test.claims))
+		if !strings.Contains(text, "which the ID token lacks") || strings.Contains(text, "group overage") != test.overage {
+			t.Errorf("%s: the error is %s", name, text)
+		}
+	}
+}
+
 func TestVerify_CombineKinds(t *testing.T) {
 	r := newRig(t)
 	r.want("fetching the keys", r.Sign(nil), ann, 1)

@@ -100,6 +100,9 @@ func (v *Verifier) Verify(ctx context.Context, idToken string, now time.Time) (P
 	if err != nil {
 		return Person{}, invalid(err)
 	}
+	if unverified.Issuer == "accounts.google.com" { // go-oidc lets Google, and no other issuer, omit the scheme
+		unverified.Issuer = "https://accounts.google.com"
+	}
 	cache := v.byURL[unverified.Issuer]
 	if cache == nil {
 		return Person{}, invalid(fmt.Errorf("its issuer %q is not in the leader's --oidc-config", unverified.Issuer))

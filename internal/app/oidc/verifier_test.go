@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -89,6 +90,23 @@ func TestVerify_FirstExactRuleWins(t *testing.T) {
 	} {
 		r.want(name, r.Sign(test.claims), test.want, 1)
 	}
+}
+
+func TestVerify_OnlyGoogleMayOmitTheScheme(t *testing.T) {
+	r := newRig(t)
+	r.want("fetching the keys", r.Sign(nil), ann, 1)
+	r.want("another issuer", r.Sign(claims{"iss": strings.TrimPrefix(r.URL, "https://")}), "Unauthenticated", 1)
+	withoutScheme := r.Sign(claims{"iss": "accounts.google.com"})
+	r.want("Google is not configured", withoutScheme, "Unauthenticated", 1)
+
+	// The cached keys stand in for Google's, and the canceled context prevents a fetch.
+	const google = "https://accounts.google.com"
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	r.cache.running, r.cache.issuer.URL = canceled, google
+	r.verifier.byURL[google] = r.cache
+	r.want("with the scheme", r.Sign(claims{"iss": google}), ann, 1)
+	r.want("without it", withoutScheme, ann, 1)
 }
 
 func TestVerify_EmailMustBeVerified(t *testing.T) {
