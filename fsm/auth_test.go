@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -165,4 +166,23 @@ func TestWhatIsMadeWithATokenEndsWithIt(t *testing.T) {
 	r.m.Read(func(v View) { want(t, "the end", v.TokenOf("made", 0).EndsAtMs, r.stamp+5_000) })
 	r.must(&RevokeToken{ID: maker})
 	want(t, "tokens that are left", r.m.state.tokens.rows.Len(), 0)
+}
+
+func TestSessionToken_NeedsApproversFromFormat8(t *testing.T) {
+	for format, denied := range map[uint32]bool{7: false, 8: true} {
+		r := newRigAt(t, format)
+		page := scope("page", "")
+		r.must(work("refund", "refund", registry.Rerunnable))
+		r.must(grantTo(page, "refund", ""))
+		r.token("customer", registry.Token{Role: registry.RoleSession, Scope: &page})
+		r.token("server", registry.Token{Role: registry.RoleApp})
+
+		refusal := r.by("customer", note("refund", `true`, rules.AnswerKey+"1")).Refusal
+		if (refusal != nil) != denied || denied && refusal.Fields.Field != "approvers" {
+			t.Errorf("format %d: the session token got %v", format, refusal)
+		}
+		if refusal := r.by("server", note("refund", `true`, rules.AnswerKey+"2")).Refusal; refusal != nil {
+			t.Errorf("format %d: the app token got %v", format, refusal)
+		}
+	}
 }

@@ -32,6 +32,8 @@ func (s *state) checkApprovers(c Command) *registry.Error {
 // checkClosing checks an answer or an expiry. Only an answer has an author.
 func (s *state) checkClosing(c Command, body *AppendEvent, number uint64, approvers []string) *registry.Error {
 	switch {
+	case approvers == nil && s.Format >= 8 && s.isSessionToken(c.Caller):
+		return rules.ErrNoApprovers(body.ProcessID, c.Caller.Name)
 	case approvers == nil:
 	case body.replayKey() != rules.AnswerKey+strconv.FormatUint(number, 10):
 		return deniedByApprovers(body.ProcessID, "another spelling of its number could replace their answer")
@@ -45,6 +47,14 @@ func (s *state) checkClosing(c Command, body *AppendEvent, number uint64, approv
 
 func deniedByApprovers(id, why string) *registry.Error {
 	return registry.Errorf(registry.CodePermissionDenied, registry.Fields{ProcessID: id, Field: "approvers"}, "job `%s` has a question with approvers, and %s", id, why)
+}
+
+func (s *state) isSessionToken(caller *Caller) bool {
+	if caller == nil {
+		return false
+	}
+	t := s.liveToken(caller.TokenID, s.ClockMs)
+	return t != nil && t.Role == registry.RoleSession
 }
 
 // namesOf returns the full names under which a caller answers.

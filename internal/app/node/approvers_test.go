@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -88,6 +89,27 @@ func TestApprovers_OnEveryPath(t *testing.T) {
 	}
 
 	wantCode(t, "a question without approvers", inBatch(roundRequest("other", 1, 9), answerRequest(9)), 0)
+}
+
+func TestSessionToken_AnswersNoQuestionWithoutApprovers(t *testing.T) {
+	for _, format := range []uint32{7, 8} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
+			s, ctx := startTeams(t, func(config *node.Config) { config.HoldFormat = format }), t.Context()
+			lease := must(s.app.ClaimNext(ctx, registry.ClaimNextRequest{Owner: client.LocalOwner("test"), Kinds: []string{"order"}, TTLMs: 600_000, Limit: 1}))[0].Lease
+			customer := s.as(t, registry.RoleSession)
+			const denied = registry.CodePermissionDenied
+
+			_, err := customer.AppendEvent(ctx, "order", answerRequest(7), nil)
+			wantCode(t, "an answer before its question", err, denied)
+			must(s.app.AppendEvent(ctx, "order", roundRequest("approve", 1, 7), lease.Fence()))
+			err = work.Answer(ctx, customer, "order", 7, true)
+			if registry.CodeOf(err) != denied || !strings.Contains(err.Error(), "add session/") {
+				t.Errorf("an answer to the open question: %v", err)
+			}
+			wantCode(t, "a signal", work.Signal(ctx, customer, "order", "note", "hello"), 0)
+			wantCode(t, "the server's answer", work.Answer(ctx, s.as(t, registry.RoleSubmitter), "order", 7, false), 0)
+		})
+	}
 }
 
 func TestApprover_OnlyAnswersOpenQuestionsOfItsKinds(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 func TestQuestions_FollowTheCredentials(t *testing.T) {
 	s, ctx := startTeams(t), t.Context()
 	session, invoices := s.as(t, registry.RoleSession), s.as(t, registry.RoleApp, "invoice")
-	const question = `{"name":"work.question approve","kind":"question","value":7,"prompt":{"schema":{"const":"secret"},"validated":true}}`
+	const question = `{"name":"work.question approve","kind":"question","value":7,"prompt":{"schema":{"const":"secret"},"validated":true,"approvers":["session/certificate/issuer/session"]}}`
 	wantCode(t, "asking", appendToOrder(ctx, s.app, work.EventStep, "work.question:1:approve", question), 0)
 
 	all, one := registry.QuestionFilter{}, registry.QuestionFilter{ProcessID: "order"}

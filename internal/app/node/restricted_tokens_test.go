@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -26,9 +27,9 @@ type teams struct {
 
 const privateResult = "private result"
 
-func startTeams(t *testing.T) *teams {
+func startTeams(t *testing.T, changes ...func(*node.Config)) *teams {
 	t.Parallel()
-	s, ctx := &teams{secured: startSecured(t, 1)}, t.Context()
+	s, ctx := &teams{secured: startSecured(t, 1, changes...)}, t.Context()
 	s.token, s.app = s.tokens(t), s.dial(t, 0, s.with(t, "worker", certs.RoleApp))
 	must(work.Submit(ctx, s.app, "order", nil, work.ID("order"), work.Attempts(1)))
 	must(s.app.GrantHandle(ctx, registry.SessionScope{SessionID: "page"}, "order", registry.ProcessHandleDescriptor{}))
@@ -80,12 +81,13 @@ func TestSessionToken_Journal(t *testing.T) {
 			t.Errorf("an app appends %s: %v", event, err)
 		}
 	}
-	for _, event := range [][2]string{{"", signal}, {"work.sent:request", signal}, {"work.done", signal}, {"work.answer:5", answer}} {
+	for _, event := range [][2]string{{"", signal}, {"work.sent:request", signal}, {"work.done", signal}} {
 		wantCode(t, fmt.Sprint("a submitter: ", event), appendToOrder(ctx, submitter, work.EventSignal, event[0], event[1]), 0)
 		if err := appendToOrder(ctx, session, work.EventSignal, event[0], event[1]); err != nil {
 			t.Errorf("a session appends %s: %v", event, err)
 		}
 	}
+	wantCode(t, "a submitter answers", appendToOrder(ctx, submitter, work.EventSignal, "work.answer:5", answer), 0)
 }
 
 func spawnEntry(child string, detached bool) string {

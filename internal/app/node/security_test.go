@@ -30,10 +30,15 @@ type secured struct {
 	nodeLife time.Duration
 }
 
-func startSecured(t *testing.T, nodes int) *secured {
+func startSecured(t *testing.T, nodes int, changes ...func(*node.Config)) *secured {
 	t.Helper()
 	s, secure := newSecured(t, time.Hour)
-	s.Cluster = nodetest.StartWithFixedLeader(t, nodes, secure)
+	s.Cluster = nodetest.StartWithFixedLeader(t, nodes, func(config *node.Config) {
+		secure(config)
+		for _, change := range changes {
+			change(config)
+		}
+	})
 	return s
 }
 

@@ -124,6 +124,13 @@ func (r *Round) Approvers(find EventFinder) []string {
 	}
 }
 
+// ErrNoApprovers is the error for a session token that answers a question without approvers. Such a
+// token belongs to an end user, who could otherwise approve their own request.
+func ErrNoApprovers(processID, caller string) *registry.Error {
+	return registry.Errorf(registry.CodePermissionDenied, registry.Fields{ProcessID: processID, Field: "approvers"},
+		"a session token answers only questions whose approvers name it: in the code of job `%s`, add %s to the question's approvers, or let your server answer", processID, caller)
+}
+
 // ApproversIn returns the approvers in the prompt of an event, which may be nil.
 func ApproversIn(event *registry.ProcessEvent) (names []string) {
 	if event == nil || !MayAsk(event) {

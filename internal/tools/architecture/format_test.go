@@ -91,7 +91,7 @@ var reached = map[string]string{
 	"only the index of open questions goes by these, and no command reads it": `
 		Round.Open Round.Describe Round.DeadlineMs Expired OutcomePath ParentPath SentNumber`,
 	"spec 16.2 fixes which events open and close a question with approvers": `
-		ApproversFormat=5 MayAsk RoundOf ClosedNumber Round.Approvers ApproversIn`,
+		ApproversFormat=5 MayAsk RoundOf ClosedNumber Round.Approvers ApproversIn ErrNoApprovers`,
 	"format 6 fixes how long the tokens of people last": `PersonTokenMs=900000 MaxIDTokenAgeMs=604800000`,
 	"an estimate that no result depends on":             `RegistrationMemory MaxLimitKeys=4`,
 	"spec A31 fixes the keys of a kind and of a hold":   `KindKeyPrefix="kind/" HoldKey="holdfast:hold" WithHold`,
