@@ -146,6 +146,9 @@ func (s *state) merge(old *process, c *RegisterProcess) Result {
 	p := *old
 	s.amend(&p, func(stored *registry.ProcessRegistration) {
 		stored.Input, stored.LargeInput, stored.Identity, stored.EnvRef = r.Input, large, r.Identity, r.EnvRef
+		if s.Format >= 8 { // labels say whose input this is, and erasure goes by them
+			stored.Policy.Labels = r.Policy.Labels
+		}
 	})
 	s.debounce(&p)
 	p.updatedAtMs, p.revision = s.ClockMs, s.changed(&p, registry.ChangeUpdated, 0)

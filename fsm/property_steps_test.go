@@ -25,6 +25,7 @@ func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	h.model.KeepsRelied = h.position().Format >= 4
 	h.model.HasVersions = h.position().Format >= 4
 	h.model.HasWorkflows = h.position().Format >= 5
+	h.model.MergesLabels = h.position().Format >= 8
 	if h.position().Format >= 8 {
 		h.model.MarkLocks()
 	}

@@ -20,7 +20,7 @@ type UniqueKey struct {
 
 // DebounceKey delays a process until no registration of its kind has had this key for PeriodMs.
 // Until the process is leased or started, such a registration is merged into it: it replaces the
-// input and returns the process. See spec A35.
+// input and the labels, and returns the process. See spec A35.
 type DebounceKey struct {
 	Key      string `codec:"1,omitempty" form:"key"`
 	PeriodMs uint64 `codec:"2,omitempty" form:"period_ms"`

@@ -26,8 +26,8 @@ func UniqueUntilStarted(key string) Option {
 
 // Debounce delays the job until no job of the kind has been submitted with this key for period, but
 // at most for ten periods or the [DebounceMaxWait]. Until a worker claims the job, each such
-// submission replaces its input and returns it, with [Job.Duplicate] set. The job keeps the options
-// of the first submission. After the claim, the next submission creates a new job.
+// submission replaces its input and labels, and returns it with [Job.Duplicate] set. The job keeps the
+// other options of the first submission. After the claim, the next submission creates a new job.
 func Debounce(key string, period time.Duration) Option {
 	return func(r *registry.ProcessRegistration) {
 		r.Debounce = cmp.Or(r.Debounce, new(registry.DebounceKey))

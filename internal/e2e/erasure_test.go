@@ -67,18 +67,14 @@ func TestErasure_DebounceKeys(t *testing.T) {
 	submit := func(id, input, label, key string) {
 		s.must("job", "submit", "save", input, "--id", id, "--label", label, "--debounce", key, "--debounce-period", "1h")
 	}
-	submit("shared", `"stays"`, "person=p-1", "doc-17")
+	submit("first", `"replaced"`, "person=p-1", "doc-17")
 	submit("merged", jsonMarker("input"), erasedLabel, "doc-17")
-	submit("other", `"stays"`, "person=p-1", "p-1/doc-17")
-	submit("own", jsonMarker("input"), erasedLabel, erasedPerson+"/doc-17")
+	submit("own", jsonMarker("input"), erasedLabel, "doc-18")
+	submit("later", `"stays"`, "person=p-1", "doc-18")
 	s.deleteJobs()
 
-	all := []string{"job", "list", "--status", "any", "--output", "json"}
-	if jobs := s.must(all...); strings.Count(jobs, marker("input")) != 1 || !strings.Contains(jobs, "stays") {
-		t.Errorf("want the erased person's input only in the shared job:\n%s", jobs)
-	}
-	if jobs := s.must(append(all, "--key", "doc-17")...); !strings.Contains(jobs, marker("input")) || strings.Contains(jobs, erasedPerson) {
-		t.Errorf("want the shared key to find that input, under the other person's label:\n%s", jobs)
+	if jobs := s.must("job", "list", "--status", "any", "--output", "json"); strings.Contains(jobs, marker("input")) || !strings.Contains(jobs, "stays") {
+		t.Errorf("want only the other person's input:\n%s", jobs)
 	}
 }
 

@@ -63,6 +63,9 @@ func (s *State) merge(holder *Process, r registry.ProcessRegistration, hash stri
 		s.releaseInput(holder)
 		holder.Registration.LargeInput = large
 		holder.Registration.Input, holder.Registration.Identity, holder.Registration.EnvRef = r.Input, r.Identity, r.EnvRef
+		if s.MergesLabels {
+			holder.Registration.Policy.Labels = r.Policy.Labels
+		}
 		s.debounce(holder)
 		s.changed(holder)
 	}

@@ -66,6 +66,8 @@ type State struct {
 	// MarksLocks enables the behavior of format 8 and later: locks are exempt from the rules for jobs, and
 	// the holders of a name are bounded. [State.MarkLocks] sets it. See spec 20.
 	MarksLocks bool
+	// MergesLabels enables the behavior of format 8 and later: a debounce merge replaces the labels. See spec A35.
+	MergesLabels bool
 	// Decided has the event logs by generation, as the leader saw them when it decided the current
 	// operations. If it is nil, the leader sees the current ones.
 	Decided map[uint64][]Event

@@ -60,7 +60,7 @@ export interface SubmitOptions extends JobOptions {
   notBefore?: Date | { afterMs: number };
   /** Allows one unfinished job of the kind with this key, or with `untilStarted` one that has not started. */
   unique?: { key: string; untilStarted?: boolean };
-  /** Delays the job until no submission has had this key for the period. The latest input wins. */
+  /** Delays the job until no submission has had this key for the period. The latest input and labels win. */
   debounce?: { key: string; periodMs: number; maxWaitMs?: number };
   /** The ID of a job that must finish before retention deletes this one. */
   causedBy?: string;
