@@ -34,8 +34,8 @@ tls-key: /etc/holdfast/n1-key.pem
 # Memory that the state may use. The default is a quarter of the machine's memory.
 # state-quota: 4GiB
 
-# How long deleted or rejected data may stay in the Raft log and in snapshots. By default,
-# there is no limit. Set it on every node: see docs/operations/erasure.md.
+# How long deleted or rejected data may stay in the Raft log and in snapshots:
+# see docs/operations/erasure.md.
 # log-max-age: 24h
 
 # Where inputs and results over 1 MiB are stored. A single node needs no setting; several

@@ -140,15 +140,6 @@ groups:
           summary: 'The oldest log segment or snapshot on {{ $labels.instance }} is {{ $value | humanizeDuration }} old, which exceeds --log-max-age.'
           description: 'Deleted data may still be on its disk. Check that the node reaches the leader, and can write snapshots.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/erasure.md#old-files
-      - alert: HoldfastLogMaxAgeMissing
-        expr: holdfast_log_max_age_seconds == 0 and on (job) max by (job) (holdfast_log_max_age_seconds) > 0
-        for: 1h
-        labels:
-          severity: warning
-        annotations:
-          summary: '{{ $labels.instance }} lacks the --log-max-age that other nodes have.'
-          description: 'It can keep deleted data without a time limit. Restart it with the setting.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/erasure.md#old-files
       - alert: HoldfastSetAsideDirectories
         expr: holdfast_set_aside_directories > 0 and holdfast_log_max_age_seconds > 0
         for: 1h

@@ -24,8 +24,7 @@ nodes:
   serviceAccount: ""
   nodeSelector: {}
   tolerations: []
-  # Further settings, such as [{name: HOLDFAST_HOLD_FORMAT, value: "7"}], or
-  # [{name: HOLDFAST_LOG_MAX_AGE, value: 24h}] to erase deleted jobs from the Raft log in time.
+  # Further settings, such as [{name: HOLDFAST_HOLD_FORMAT, value: "7"}].
   env: []
 
 backup:

@@ -59,7 +59,7 @@ func TestConfig_Precedence(t *testing.T) {
 	got := served(t, d, flags...)
 	want := cluster.Timing{Heartbeat: 3 * time.Second, Election: 7 * time.Second, LeaderLease: 500 * time.Millisecond}
 	got.Timing.FastElections = nil // see TestConfig_FastElections
-	if got.Timing != want || got.HTTPAddr != "127.0.0.1:2" || got.SnapshotEntries != 11 || got.Limits != (cluster.Limits{Append: 8 * time.Second, LogBytes: 64 << 20}) {
+	if got.Timing != want || got.HTTPAddr != "127.0.0.1:2" || got.SnapshotEntries != 11 || got.Limits != (cluster.Limits{Append: 8 * time.Second, LogBytes: 64 << 20, LogMaxAge: 24 * time.Hour}) {
 		t.Errorf("the node has %+v", got)
 	}
 	if got.ID != "n1" || len(got.Peers) != 2 || got.Peers[1] != (node.Peer{ID: "n2", Addr: "127.0.0.1:7502"}) {

@@ -49,8 +49,11 @@ func TestConfig_ValueStoreAndStreams(t *testing.T) {
 
 func TestConfig_LogMaxAge(t *testing.T) {
 	d := newDesk(t)
-	path := writeConfig(t, complete+"log-max-age: 24h\n")
-	if got := served(t, d, "--config", path).Limits.LogMaxAge; got != 24*time.Hour {
+	if got := served(t, d, "--config", writeConfig(t, complete)).Limits.LogMaxAge; got != 24*time.Hour {
+		t.Errorf("by default, the maximum age is %v", got)
+	}
+	path := writeConfig(t, complete+"log-max-age: 0\n")
+	if got := served(t, d, "--config", path).Limits.LogMaxAge; got != 0 {
 		t.Errorf("from the file, the maximum age is %v", got)
 	}
 	d.env["HOLDFAST_LOG_MAX_AGE"] = "1h"

@@ -57,7 +57,7 @@ func TestDev_ConfiguresItsNodes(t *testing.T) {
 		t.Fatalf("%d nodes were started", len(configs))
 	}
 	for _, config := range configs {
-		if config.ValueStore != filepath.Join(dir, "values") || !slices.Equal(config.StreamOrigins, []string{"http://localhost:3000"}) {
+		if config.ValueStore != filepath.Join(dir, "values") || config.Limits.LogMaxAge == 0 || !slices.Equal(config.StreamOrigins, []string{"http://localhost:3000"}) {
 			t.Errorf("node %s has %+v", config.ID, config)
 		}
 		if config.CountFromOne {

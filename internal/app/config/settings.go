@@ -3,6 +3,7 @@ package config
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -13,6 +14,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport"
 )
+
+// DefaultLogMaxAge keeps a quiet cluster, which rarely compacts its log, from storing deleted data forever.
+const DefaultLogMaxAge = 24 * time.Hour
 
 // Settings holds the values of the flags that [Bind] defines.
 type Settings struct {
@@ -72,7 +76,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.config.SnapshotInterval, "snapshot-interval", defaults.SnapshotInterval, "how often to check whether --snapshot-entries has been reached")
 	flags.Uint64Var(&s.config.TrailingLogs, "trailing-logs", defaults.TrailingLogs, "log `entries` to retain after a snapshot, so that lagging followers can catch up")
 	flags.Var(&s.trailingBytes, "trailing-bytes", "maximum `bytes` of log to retain after a snapshot, for example 1GiB; unless this or --trailing-logs is set, the log also reaches back to the previous snapshot")
-	flags.DurationVar(&s.config.Limits.LogMaxAge, "log-max-age", 0, "how long deleted or rejected data may stay in the Raft log and in snapshots, for example 24h (default: no limit)")
+	flags.DurationVar(&s.config.Limits.LogMaxAge, "log-max-age", DefaultLogMaxAge, "how long deleted or rejected data may stay in the Raft log and in snapshots, or 0 for no limit")
 	flags.Var(&s.stateQuota, "state-quota", "memory quota for the state in `bytes`, above which new jobs are rejected, for example 4GiB (default: a quarter of the memory)")
 	flags.DurationVar(&s.config.Limits.Append, "append-limit", defaults.Limits.Append, "exit if a single log append stalls on disk for longer than this")
 	s.requestBytes = transport.DefaultRequestBytes

@@ -84,7 +84,6 @@ var outages = []outage{
 	{"a follower catches up after each burst", map[string]string{`n1 holdfast_follower_lag_seconds{peer="n3"}`: "0 15 30 45 60 75 90 105 120 60 0 0"}, 8, nil},
 	{"a file exceeds the maximum age", map[string]string{"n3 holdfast_log_oldest_file_age_seconds": "86400+15"}, 7, []string{"HoldfastErasureOverdue warning"}},
 	{"a recovery has left a directory", map[string]string{"n3 holdfast_set_aside_directories": "1"}, 70, []string{"HoldfastSetAsideDirectories warning"}},
-	{"one node lacks the maximum age", map[string]string{"n3 holdfast_log_max_age_seconds": "0"}, 70, []string{"HoldfastLogMaxAgeMissing warning"}},
 	{"a cluster without a maximum age has old files", map[string]string{"n1 holdfast_log_max_age_seconds": "0", "n2 holdfast_log_max_age_seconds": "0", "n3 holdfast_log_max_age_seconds": "0", "n3 holdfast_log_oldest_file_age_seconds": "900000", "n3 holdfast_set_aside_directories": "1"}, 70, nil},
 	{"a disk is slow", map[string]string{`n1 holdfast_log_append_seconds_bucket{le="0.4096"}`: "0"}, 0, []string{"HoldfastSlowDisk warning"}},
 	{"a disk takes no snapshots", map[string]string{"n3 holdfast_log_bytes_since_snapshot": "600000000"}, 0, []string{"HoldfastNoSnapshots warning"}},

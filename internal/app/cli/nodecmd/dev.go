@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
@@ -201,7 +202,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 	for i, peer := range peers {
 		n, err := c.startNode(ctx, node.Config{
 			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
-			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true,
+			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true, Limits: cluster.Limits{LogMaxAge: config.DefaultLogMaxAge},
 			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins, TimeSkipping: f.timeSkipping, AnswerAs: f.answerAs,
 			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
 		})
