@@ -28,6 +28,9 @@ func Main() {
 	// Go exits with 2 after a panic. Here that code means a usage error, after which a service manager
 	// does not restart the command, so abort instead. Unlike GOTRACEBACK, this setting is not inherited.
 	debug.SetTraceback("crash")
+	if os.Getenv("GOTRACEBACK") != "crash" {
+		disableCoreDumps()
+	}
 	supervisor.RunGuardIfRequested()
 	if os.Getenv("GOGC") == "" {
 		go paceCollector()
