@@ -38,8 +38,8 @@ type Config struct {
 	Peers string
 	// Join makes the node wait until `holdfast cluster add` adds it to a running cluster.
 	Join bool
-	// Addr is where the node listens for clients and peers. The default is its entry in Peers or, for a
-	// cluster of one, a free port on loopback.
+	// Addr is where the node listens for clients and peers. The default is its entry in Peers. Without
+	// either, the node opens no such port, and only [Node.Client] reaches it. "127.0.0.1:0" picks a free one.
 	Addr string
 	// HTTPAddr, if set, serves the console, the HTTP API, /metrics, /healthz and /readyz.
 	HTTPAddr string

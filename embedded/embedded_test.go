@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -109,6 +110,32 @@ func TestOneNodeKeepsItsJobsAcrossRestarts(t *testing.T) {
 			t.Errorf("%s: %s", path, response.Status)
 		}
 	}
+}
+
+func TestListensOnlyAtAGivenAddress(t *testing.T) {
+	t.Parallel()
+	config := Config{DataDir: t.TempDir()}
+	n := start(t, config)
+	submit(t, n.Client(), "job")
+	if _, err := netip.ParseAddrPort(n.running.Load().Addr()); err == nil || n.Addr() != "" {
+		t.Errorf("without an address, the node listens on %s and reports %q", n.running.Load().Addr(), n.Addr())
+	}
+	large := strings.Repeat("x", 8*inProcessBuffer)
+	_, err := work.Submit(t.Context(), n.Client(), "large", large)
+	check(t, err)
+	status, err := n.Client().ClusterStatus(t.Context())
+	if err != nil || len(status.Members) != 1 || status.Members[0].Error != "" {
+		t.Errorf("the status is %+v, %v", status, err)
+	}
+	check(t, n.Close())
+
+	config.Addr = "127.0.0.1:0"
+	n = start(t, config)
+	check(t, n.Ready(t.Context()))
+	other, err := client.Dial([]string{n.Addr()})
+	check(t, err)
+	defer other.Close()
+	runs(t, other, "job")
 }
 
 func TestPathsAreResolvedAtTheStart(t *testing.T) {
@@ -293,7 +320,7 @@ func TestWithTheBinary(t *testing.T) {
 		submit(t, n.Client(), "late")
 		check(t, n.Close())
 		if _, err := Start(t.Context(), Config{DataDir: config.DataDir, Logger: nodetest.Logger(t)}); err == nil || !strings.Contains(err.Error(), "other members") {
-			t.Fatalf("a member at a random port: %v", err)
+			t.Fatalf("a member without an address: %v", err)
 		}
 
 		serve(0, "--peers=n1="+addrs[0])

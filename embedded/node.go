@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +29,8 @@ const (
 type Node struct {
 	config node.Config
 	client *client.Client
+	// inProcess is nil if the node has an address.
+	inProcess *inProcessNetwork
 	// running changes if the node restarts in place.
 	running atomic.Pointer[node.Node]
 	// failures receives the fatal error of each running node.
@@ -80,28 +83,32 @@ func startWith(ctx context.Context, config Config, change func(*node.Config)) (_
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	// A node must know its address before it starts, so a free port is bound here.
-	addr := cmp.Or(config.Addr, "127.0.0.1:0")
-	if host, port, _ := net.SplitHostPort(addr); port == "0" && !config.alone() && config.Addr != "" {
-		return nil, fmt.Errorf("--addr %s needs a fixed port, at which the other members find this node", addr)
-	} else if port == "0" && config.alone() {
-		if socket, err = new(net.ListenConfig).Listen(ctx, "tcp", addr); err != nil {
+	n := &Node{failures: make(chan error, 1), done: make(chan struct{})}
+	options := config.ClientOptions
+	switch host, port, _ := net.SplitHostPort(config.Addr); {
+	case config.Addr == "" && config.alone():
+		n.inProcess = new(inProcessNetwork)
+		socket, config.Addr = n.inProcess.listen(), placeholderAddr
+		options = append(slices.Clip(options), n.inProcess.clientOption())
+	case port == "0" && !config.alone():
+		return nil, fmt.Errorf("--addr %s needs a fixed port, at which the other members find this node", config.Addr)
+	case port == "0": // a node must know its address before it starts, so a free port is bound here
+		if socket, err = new(net.ListenConfig).Listen(ctx, "tcp", config.Addr); err != nil {
 			return nil, err
 		}
 		config.Addr = net.JoinHostPort(host, fmt.Sprint(socket.Addr().(*net.TCPAddr).Port))
 	}
-	n := &Node{failures: make(chan error, 1), done: make(chan struct{})}
 	if n.config, err = config.resolve(); err != nil {
 		return nil, err
 	}
 	n.config.Socket, n.config.Fatal = socket, func(err error) { n.failures <- err }
 	change(&n.config)
-	if n.client, err = n.dial(config.ClientOptions); err != nil {
+	if n.client, err = n.dial(options); err != nil {
 		return nil, err
 	}
 	started, err := node.Start(ctx, n.config)
 	if err == nil && socket != nil && started.HasPeers() {
-		err = errors.Join(fmt.Errorf("%s belongs to a cluster with other members, which could not find this node at a random port: set Peers", config.DataDir), stop(started))
+		err = errors.Join(fmt.Errorf("%s belongs to a cluster with other members, which could not find this node without a fixed address: set Peers", config.DataDir), stop(started))
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.client.Close())
@@ -119,7 +126,7 @@ func startWith(ctx context.Context, config Config, change func(*node.Config)) (_
 }
 
 func (n *Node) dial(options []client.Option) (*client.Client, error) {
-	addrs := []string{n.Addr()}
+	addrs := []string{cmp.Or(n.Addr(), placeholderAddr)}
 	for _, peer := range n.config.Peers {
 		if peer.ID != n.config.ID {
 			addrs = append(addrs, peer.Addr)
@@ -149,6 +156,9 @@ func (n *Node) supervise() {
 			return
 		}
 		n.config.Logger.Warn("restarting node", "node", n.config.ID)
+		if n.inProcess != nil {
+			n.config.Socket = n.inProcess.listen()
+		}
 		restarted, err := node.Start(n.ctx, n.config)
 		n.err = nil
 		if err != nil {
@@ -179,8 +189,11 @@ func stop(n *node.Node) error {
 // keeps working through the other members.
 func (n *Node) Client() *client.Client { return n.client }
 
-// Addr returns the address at which clients, such as the CLI, reach the node.
+// Addr returns the address at which clients, such as the CLI, reach the node, or "" if it was given none.
 func (n *Node) Addr() string {
+	if n.inProcess != nil {
+		return ""
+	}
 	for _, peer := range n.config.Peers {
 		if peer.ID == n.config.ID {
 			return peer.Addr

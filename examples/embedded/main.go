@@ -42,7 +42,9 @@ func run(ctx context.Context, config embedded.Config) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println(config.ID, "listens on", n.Addr())
+	if addr := n.Addr(); addr != "" {
+		fmt.Println(config.ID, "listens on", addr)
+	}
 
 	// If the node fails, drain the worker and exit, so that a service manager restarts the program.
 	ctx, cancel := context.WithCancel(ctx)
