@@ -74,8 +74,7 @@ func (h *handler) serveFollow(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// servePublic serves the paths under [PublicPrefix]. It accepts the host name that a proxy passes on,
-// because DNS rebinding gains nothing without a token.
+// servePublic serves the paths under [PublicPrefix].
 func (h *handler) servePublic(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != PublicPrefix+followName {
 		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown path: the only public one is %s", PublicPrefix+followName))

@@ -13,7 +13,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -24,7 +23,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -52,7 +50,7 @@ const (
 	decodingSlots = 2
 )
 
-// New returns the handler for all paths under [Prefix] and [PublicPrefix].
+// New returns the handler for all paths under [Prefix] and [PublicPrefix]. Serve the former through [CheckHost].
 func New(server *transport.Server) http.Handler { return NewWithStreamOrigins(server, nil) }
 
 // NewWithStreamOrigins is like [New], but lets pages from the given origins, such as
@@ -150,13 +148,13 @@ func (h *handler) serveCall(w http.ResponseWriter, r *http.Request, call *wire.C
 }
 
 // admitSite reports whether the request is to be served. Otherwise it has rejected it as coming from
-// another site.
+// another site, which must not use the browser's client certificate, or reach a node without TLS.
 func (h *handler) admitSite(w http.ResponseWriter, r *http.Request) bool {
-	refused := h.fromElsewhere(r)
-	if refused != nil {
-		writeError(w, http.StatusForbidden, refused)
+	err := h.crossOrigin(r)
+	if err != nil {
+		writeError(w, http.StatusForbidden, registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "cross-origin requests are not allowed: %v", err))
 	}
-	return refused == nil
+	return err == nil
 }
 
 // admitMethod reports whether the request is to be served. Otherwise it has responded: to OPTIONS, or
@@ -175,32 +173,10 @@ func admitMethod(w http.ResponseWriter, r *http.Request, advice string, allowed 
 	return false
 }
 
-// fromElsewhere protects against cross-site request forgery and DNS rebinding. Another site must
-// not use the browser's client certificate, or reach an unauthenticated node on localhost.
-func (h *handler) fromElsewhere(r *http.Request) *registry.Error {
-	if err := h.crossOrigin(r); err != nil {
-		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "cross-origin requests are not allowed: %v", err)
-	}
-	// DNS rebinding can point another site's host name at the loopback address.
-	host := hostOf(r.Host)
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if r.TLS == nil && local != nil && local.IP.IsLoopback() && !rules.IsLocalhost(host) && net.ParseIP(host) == nil {
-		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "this node listens on loopback only: use the host name localhost, not %q", rules.CutText(host, 64))
-	}
-	return nil
-}
-
 func (h *handler) crossOrigin(r *http.Request) error {
 	post := *r // reads are protected too
 	post.Method = http.MethodPost
 	return h.sameOrigin.Check(&post)
-}
-
-func hostOf(hostPort string) string {
-	if host, _, err := net.SplitHostPort(hostPort); err == nil {
-		return host
-	}
-	return strings.Trim(hostPort, "[]")
 }
 
 // httpStatus maps gRPC codes to HTTP status codes. OutcomeUnknown falls through to 500, which

@@ -253,6 +253,8 @@ func TestConfig_RejectsInvalidTunables(t *testing.T) {
 		{"--tls-cert n1.pem", "missing --tls-ca and --tls-key"},
 		{"--trailing-logs 0", "at least 1"},
 		{"--trailing-bytes 0", "at least 1"},
+		{"--http-hosts *.internal", "without a scheme, port or wildcard"},
+		{"--http-hosts lb.internal:8400", "without a scheme, port or wildcard"},
 		{"--log-max-age 59s", "at least 1m"},
 		{"--log-max-age -1h", "at least 1m"},
 		{"--pprof", "--http-addr"},

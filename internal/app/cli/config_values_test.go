@@ -47,6 +47,15 @@ func TestConfig_ValueStoreAndStreams(t *testing.T) {
 	}
 }
 
+func TestConfig_HTTPHosts(t *testing.T) {
+	d := newDesk(t)
+	for _, text := range []string{"[lb.internal, holdfast_n1]", "lb.internal, holdfast_n1"} {
+		if got := served(t, d, "--config", writeConfig(t, complete+"http-hosts: "+text+"\n")).HTTPHosts; !slices.Equal(got, []string{"lb.internal", "holdfast_n1"}) {
+			t.Errorf("%s gives %q", text, got)
+		}
+	}
+}
+
 func TestConfig_LogMaxAge(t *testing.T) {
 	d := newDesk(t)
 	if got := served(t, d, "--config", writeConfig(t, complete)).Limits.LogMaxAge; got != 24*time.Hour {

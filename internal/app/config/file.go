@@ -140,12 +140,12 @@ func (c *configFile) readEntry(key, value *yaml.Node) error {
 		if text, err = c.peers(value); err != nil {
 			return err
 		}
-	case key.Value == "stream-origins" && value.Kind == yaml.SequenceNode:
-		var origins []string
-		if value.Decode(&origins) != nil {
-			return c.errorf(value.Line, key.Value, "each entry must be an origin, such as https://app.example.com")
+	case (key.Value == "stream-origins" || key.Value == "http-hosts") && value.Kind == yaml.SequenceNode:
+		var entries []string
+		if value.Decode(&entries) != nil {
+			return c.errorf(value.Line, key.Value, "each entry must be a single value, not a list or a mapping")
 		}
-		text = strings.Join(origins, ",")
+		text = strings.Join(entries, ",")
 	case value.Kind != yaml.ScalarNode:
 		return c.errorf(value.Line, key.Value, "expected a single value, not a list or a mapping")
 	case value.Tag == "!!null":

@@ -28,7 +28,7 @@ type Settings struct {
 	flags *pflag.FlagSet
 
 	configFile, peers, advertise, streamOrigins string
-	oidcFile                                    string
+	oidcFile, httpHosts                         string
 	join, insecure, pprof, fastElections        bool
 	maxConnections, maxCalls                    uint32
 	snapshotBytes, trailingBytes                byteSize
@@ -41,7 +41,7 @@ type Settings struct {
 func Names() []string { return slices.Clone(names) }
 
 var names = []string{
-	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "oidc-config", "insecure", "pprof", "log-level", "log-format", "audit-all",
+	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "http-hosts", "tls-ca", "tls-cert", "tls-key", "oidc-config", "insecure", "pprof", "log-level", "log-format", "audit-all",
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout", "fast-elections",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "log-max-age", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
@@ -60,6 +60,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.BoolVar(&s.join, "join", false, "wait for \"cluster add\" to add this node to an existing cluster, unless --id is in --peers")
 	flags.StringVar(&s.advertise, "advertise-addr", "", "with --join, the `address` at which other nodes reach this one (default --addr)")
 	flags.StringVar(&s.config.HTTPAddr, "http-addr", "", "`address` to listen on for /healthz, /readyz, /metrics and /api/v1/ (default none)")
+	flags.StringVar(&s.httpHosts, "http-hosts", "", HostsUsage)
 	flags.BoolVar(&s.insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
 	flags.StringVar(&s.oidcFile, "oidc-config", "", "YAML `file` that lists the identity providers with which people sign in (OpenID Connect)")
 	flags.BoolVar(&s.pprof, "pprof", false, "serve Go runtime profiles on --http-addr under /debug/pprof/")

@@ -71,6 +71,9 @@ func (s *Settings) Resolve() (node.Config, error) {
 		return node.Config{}, Invalid("--stream-origins", "--stream-origins requires --http-addr")
 	}
 	config := s.config
+	if config.HTTPHosts, err = ParseHosts(s.httpHosts); err != nil {
+		return node.Config{}, err
+	}
 	if config.Issuers, err = s.readIssuers(secure); err != nil {
 		return node.Config{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -101,11 +102,8 @@ var (
 
 func (n *Node) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/healthz", readOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })))
-	mux.Handle("/readyz", readOnly(http.HandlerFunc(n.serveReady)))
 	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.NewWithStreamOrigins(n.public, n.config.StreamOrigins))
 	mux.Handle(httpapi.Prefix, api)
-	mux.Handle(httpapi.PublicPrefix, api)
 	mux.Handle(console.JournalPrefix, console.JournalHandler(api))
 	mux.Handle(console.CallerPath, readOnly(http.HandlerFunc(n.serveCaller)))
 	mux.Handle(console.Prefix, readOnly(console.Handler()))
@@ -119,7 +117,20 @@ func (n *Node) handler() http.Handler {
 		// "go tool pprof" looks up symbols with POST.
 		mux.Handle("/debug/pprof/", readOnly(n.only(profilingRoles, n.config.Profiles), http.MethodPost))
 	}
-	return mux
+	// Probes and proxies send any host name, and DNS rebinding gains nothing at their routes.
+	anyHost := http.NewServeMux()
+	anyHost.Handle("/healthz", readOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })))
+	anyHost.Handle("/readyz", readOnly(http.HandlerFunc(n.serveReady)))
+	anyHost.Handle(httpapi.PublicPrefix, api)
+	anyHost.Handle("/", httpapi.CheckHost(mux, n.hostNames()))
+	return anyHost
+}
+
+// hostNames returns the names, some with a port, under which callers may know this node.
+func (n *Node) hostNames() []string {
+	advertised, _ := advertisedAddr(n.config) // Start has checked it
+	machine, _ := os.Hostname()
+	return append([]string{advertised, n.config.Addr, n.config.HTTPAddr, machine}, n.config.HTTPHosts...)
 }
 
 func (n *Node) serveReady(w http.ResponseWriter, r *http.Request) {

@@ -48,6 +48,8 @@ type Config struct {
 	// serves /debug/pprof/. It is injected because importing net/http/pprof changes global state.
 	HTTPAddr string
 	Profiles http.Handler
+	// HTTPHosts are the host names, besides its own, under which a node without TLS serves HTTP.
+	HTTPHosts []string
 	// TLS names the node's certificate and the cluster's CA. Without them, client traffic is
 	// neither authenticated nor encrypted.
 	TLS certs.Files

@@ -38,6 +38,7 @@ const readyTimeout = time.Minute
 type devFlags struct {
 	nodes, basePort, httpPort int
 	dataDir                   string
+	httpHosts                 []string
 	streamOrigins, answerAs   []string
 	timeSkipping              bool
 }
@@ -70,9 +71,13 @@ every caller answers under the given names instead, and the first is recorded as
 	cmd.Flags().BoolVar(&f.timeSkipping, "time-skipping", false, "let tests skip time, on one node with new data")
 	cmd.Flags().StringArrayVar(&f.answerAs, "answer-as", nil, "answer questions as the approver with this full `name`; repeat it to add groups")
 	origins := cmd.Flags().String("stream-origins", "", config.OriginsUsage)
-	config.FromEnv(cmd.Flags(), "stream-origins")
+	hosts := cmd.Flags().String("http-hosts", "", config.HostsUsage)
+	config.FromEnv(cmd.Flags(), "stream-origins", "http-hosts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if f.streamOrigins, err = config.ParseOrigins(*origins); err != nil {
+			return g.env.Blame(err)
+		}
+		if f.httpHosts, err = config.ParseHosts(*hosts); err != nil {
 			return g.env.Blame(err)
 		}
 		if f.timeSkipping && !cmd.Flags().Changed("nodes") {
@@ -201,7 +206,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 	}
 	for i, peer := range peers {
 		n, err := c.startNode(ctx, node.Config{
-			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
+			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i), HTTPHosts: f.httpHosts,
 			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true, Limits: cluster.Limits{LogMaxAge: config.DefaultLogMaxAge},
 			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins, TimeSkipping: f.timeSkipping, AnswerAs: f.answerAs,
 			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
