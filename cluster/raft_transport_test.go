@@ -56,7 +56,7 @@ func TestReplication_EndsForUnreachablePeer(t *testing.T) {
 		go replicate()
 		mustWait := func(when string) {
 			t.Helper()
-			w.heartbeatEnded(server.ID, false)
+			w.heartbeatEnded(server.ID, false, time.Millisecond)
 			select {
 			case <-ended:
 				t.Fatalf("%s: the error came although the peer is away", when)
@@ -75,7 +75,7 @@ func TestReplication_EndsForUnreachablePeer(t *testing.T) {
 			}
 		}
 		mustWait("at first")
-		w.heartbeatEnded(server.ID, true)
+		w.heartbeatEnded(server.ID, true, time.Millisecond)
 		mustEnd("after a heartbeat")
 		go replicate()
 		mustWait("again")
@@ -87,14 +87,14 @@ func TestReplication_EndsForUnreachablePeer(t *testing.T) {
 		if err := <-c.fatals; !errors.Is(err, ErrRemoved) {
 			t.Fatal(err)
 		}
-		w.heartbeatEnded(server.ID, false)
+		w.heartbeatEnded(server.ID, false, time.Millisecond)
 		mustEnd("after its removal")
 		server.ID = raft.ServerID(c.others(leader)[1].config.ID)
 		go replicate()
 		mustWait("with the other one")
 		c.partition(leader.config.ID)
 		c.eventually("the leader steps down", func() bool { return leader.raft.State() != raft.Leader })
-		w.heartbeatEnded(server.ID, false)
+		w.heartbeatEnded(server.ID, false, time.Millisecond)
 		mustEnd("after the end of the term")
 	})
 }
