@@ -192,13 +192,23 @@ func (s *simulation) inject(leader *member, chosen ...fault) {
 		s.trace.printf("=== fault %d, %s: %s", record.Number, record.Name, phase)
 	}
 	enter(history.Begin)
+	// A script arranges the log by itself.
+	if s.settings.hasDistance() && chosen[0].script == nil {
+		loaded := leader.process
+		s.background.Go(func() { loaded.writeLoad(2 * normalLag) })
+		time.Sleep(normalLag / 2)
+	}
 	healStandby := s.strikeStandby()
 	for _, heal := range s.begin(leader, chosen) {
 		heal()
 	}
 	healStandby()
 	enter(history.End)
-	s.awaitRecovery(fmt.Sprintf("fault %d (%s)", record.Number, record.Name))
+	after := fmt.Sprintf("fault %d (%s)", record.Number, record.Name)
+	leader = s.awaitRecovery(after)
+	if s.settings.hasDistance() {
+		s.checkLag(leader, after)
+	}
 	enter(history.Recovered)
 	s.clocksWrong.Store(false)
 	s.stateFull.Store(false)
@@ -273,11 +283,14 @@ func (s *simulation) awaitRecovery(after string) (leader *member) {
 	if written == 0 {
 		problem = fmt.Sprintf("no write succeeds (%s)", cmp.Or(s.lastWriteError, "no leader serves"))
 	}
-	var states []string
+	s.abort("%s within %v after %s: %q", problem, recoveryLimit, after, s.describeNodes())
+	return nil
+}
+
+func (s *simulation) describeNodes() (states []string) {
 	for _, m := range s.nodes() {
 		status := m.status()
 		states = append(states, fmt.Sprintf("%s is %s in term %d and has applied %d of %d", m.id, status.Role, status.Term, status.AppliedIndex, status.LastLogIndex))
 	}
-	s.abort("%s within %v after %s: %q", problem, recoveryLimit, after, states)
-	return nil
+	return states
 }

@@ -143,6 +143,11 @@ func (s *Settings) drawDistances(random *rand.Rand) {
 	}
 }
 
+// hasDistance reports whether any two nodes are at different sites.
+func (s *Settings) hasDistance() bool {
+	return s.Standby || s.Distances != [maxNodes][maxNodes]time.Duration{}
+}
+
 func (s *Settings) distance(link simnet.Link) time.Duration {
 	if link.From == standbyHost || link.To == standbyHost {
 		return maxDistance
