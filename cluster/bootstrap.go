@@ -306,14 +306,15 @@ func (s *handshaker) formWithout(ctx context.Context, leaveOut []string, notLead
 func (n *Node) Standstill() string { return n.handshakes.standstill() }
 
 func (s *handshaker) standstill() string {
+	const forming = "the cluster is forming, and has yet to elect its first leader: try again in a few seconds"
 	if s.unjoined() {
-		return s.bootstrapState().next().reason
+		return cmp.Or(s.bootstrapState().next().reason, forming)
 	}
 	if ends := s.config.certificateEndsMs(); ends > 0 && ends < s.config.Clock.WallMs() {
 		return fmt.Sprintf("the TLS certificate of %s or its CA expired on %s, so the other nodes reject it. No data is lost: %s; the node reloads them without a restart",
 			s.config.ID, health.FormatMs(ends), health.NodeRenewalAdvice(s.config.ID))
 	}
-	clusterID, _ := s.identity.founding()
+	clusterID, founding := s.identity.founding()
 	var away, empty, refused []string
 	servers := s.replica.withoutStandbys(s.raft.servers())
 	for _, server := range servers {
@@ -321,17 +322,23 @@ func (s *handshaker) standstill() string {
 		if id == s.config.ID {
 			continue
 		}
-		if h, ok := s.identity.lastGreeting(id); !ok {
+		// A node that is still starting sends no address and no cluster ID.
+		if h, ok := s.identity.lastGreeting(id); !ok || h.Addr == "" {
 			away = append(away, id)
 			var refusal interface{ Refused() }
 			if reason, ok := s.unheard.Load(id); ok && errors.As(reason.(error), &refusal) {
 				refused = append(refused, reason.(error).Error())
 			}
-		} else if h.ClusterID != clusterID {
+		} else if h.ClusterID != clusterID && s.replica.standing(id, h.instanceID, founding) != standingBelongs {
+			// A member that still has its data directory is only about to join.
 			empty = append(empty, id)
 		}
 	}
-	if len(empty) == 0 && !s.leaderless() || len(away)+len(empty) < (len(servers)+1)/2 {
+	if len(empty) == 0 && !s.leaderless() || len(away)+len(empty) < max(1, (len(servers)+1)/2) {
+		// The first entry has the initial members, and only a leader writes another.
+		if founding != nil && s.raft.LastIndex() <= 1 {
+			return forming
+		}
 		return fmt.Sprintf("%s has no leader: try again", s.config.ID)
 	}
 	if len(refused) > 0 {

@@ -77,6 +77,28 @@ func TestNodesThatLostTheirDisksFormNoCluster(t *testing.T) {
 	}
 }
 
+func TestANewClusterSaysThatItIsForming(t *testing.T) {
+	t.Parallel()
+	c := nodetest.New(t, 3, func(config *node.Config) {
+		config.Timing.Heartbeat, config.Timing.Election = time.Hour, time.Hour // no node ever campaigns
+	})
+	for i := range c.Nodes {
+		c.StartNode(i, c.Dir(i))
+	}
+	for _, n := range c.Nodes {
+		nodetest.Eventually(t, "the node has joined", func() error {
+			status, err := n.ClusterStatus(t.Context())
+			if strings.Contains(status.Waiting, "recover") {
+				t.Fatalf("it says %q", status.Waiting)
+			}
+			if status.ClusterID == "" || !strings.Contains(status.Waiting, "the cluster is forming") {
+				return errors.Join(err, errors.New(status.Waiting))
+			}
+			return err
+		})
+	}
+}
+
 // TestAClusterFormsWithoutANodeOnlyWhenToldTo starts two of three nodes; the
 // third one comes in later.
 func TestAClusterFormsWithoutANodeOnlyWhenToldTo(t *testing.T) {
