@@ -287,7 +287,7 @@ func checkArchivedLoad(t *testing.T, db *sql.DB, total int) {
 	t.Logf("the database has %d MiB", size>>20)
 }
 
-// TestTheArchiveFollowsARestoredCluster replaces a cluster under a running archiver.
+// TestTheArchiveFollowsARestoredCluster replaces a cluster under a running archiver, which must exit.
 func TestTheArchiveFollowsARestoredCluster(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
@@ -332,7 +332,8 @@ func TestTheArchiveFollowsARestoredCluster(t *testing.T) {
 		run("job", "submit", "idle", "null", "--id", id)
 	}
 	to := "sqlite:" + filepath.Join(dir, "a b#%.db")
-	a := startArchiver(t, cluster.Addrs(), "--to", to, "--linger", "0")
+	// The flag covers only the first cluster that the archiver meets.
+	a := startArchiver(t, cluster.Addrs(), "--to", to, "--linger", "0", "--adopt")
 	cancel("before", "in both histories")
 	backup := filepath.Join(dir, "backup")
 	run("backup", "save", backup)
@@ -342,6 +343,19 @@ func TestTheArchiveFollowsARestoredCluster(t *testing.T) {
 	noError(t, errors.Join(n.Stop(), os.RemoveAll(n.DataDir)))
 	run("recover", "--from-backup", backup, "--data-dir", n.DataDir, "--peers", n.ID+"="+n.Addr, "--yes")
 	noError(t, errors.Join(n.Start(), n.AwaitReady(ctx)))
+	nodetest.Eventually(t, "the archiver rejects the restored cluster", func() error {
+		if output := a.output(); !strings.Contains(output, "start one archiver with --adopt") {
+			return errors.New(output)
+		}
+		return nil
+	})
+	if err := a.Wait(); a.ProcessState.ExitCode() != 1 {
+		t.Errorf("the archiver has exited with %v", err)
+	}
+	if output := run("archive", "get", "after"); regexp.MustCompile(`(?m)^lost `).MatchString(output) {
+		t.Errorf("a row was marked without --adopt:\n%s", output)
+	}
+	a = startArchiver(t, cluster.Addrs(), "--to", to, "--linger", "0", "--adopt")
 	awaitArchived("after", `(?m)^lost `)
 	cancel("twice", "in the new history")
 	awaitArchived("twice", `(?s)in the new history.*cancelled \(lost\)`)

@@ -43,6 +43,9 @@ type Config struct {
 	Keep time.Duration
 	// AcceptGap is the token from the error about a gap that the operator accepts.
 	AcceptGap string
+	// Adopt binds the database to this cluster at the start, even if it belongs to the cluster from which
+	// this one was restored.
+	Adopt bool
 }
 
 type archiver struct {
@@ -264,6 +267,9 @@ func (a *archiver) copy(ctx context.Context) (more bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
+	if !held.belongsTo(&batch.Archive) {
+		return false, errChanged
+	}
 	a.tip, a.confirmed = held.tip, batch.Archive.Cursor.Position
 	if count := len(batch.Finishes); count > 0 {
 		if err := a.storeWithLease(ctx, held, &batch); err != nil {
@@ -318,9 +324,7 @@ func (a *archiver) awaitStandbys(ctx context.Context, held *contents) error {
 	if held.tip == a.written {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	if err := a.Database.moveTip(ctx, held, held.clusterID, held.tip, func(*sql.Tx) error { return nil }); err != nil {
+	if err := a.Database.bind(ctx, held, held.clusterID); err != nil {
 		return err
 	}
 	a.written = held.tip

@@ -182,6 +182,43 @@ func TestADroppedArchiveResumesOnlyIfTheGapIsAccepted(t *testing.T) {
 	})
 }
 
+// renamed is a cluster under another ID, as after a restore.
+type renamed struct{ cluster }
+
+func (c renamed) GetArchive(ctx context.Context) (registry.Archive, error) {
+	archive, err := c.cluster.GetArchive(ctx)
+	archive.ClusterID = "restored"
+	return archive, err
+}
+
+func (c renamed) ReadBacklog(ctx context.Context, after cursor, afterEvent uint64) (registry.BacklogPage, error) {
+	page, err := c.cluster.ReadBacklog(ctx, after, afterEvent)
+	page.Archive.ClusterID = "restored"
+	return page, err
+}
+
+func TestARestoredClusterMustAdoptTheDatabase(t *testing.T) {
+	onBoth(t, func(s *site) {
+		s.finish("a")
+		original, restored := s.archiver(), s.archiver()
+		s.must(original.catchUp(s.Context()))
+		restored.Cluster = renamed{s.cluster}
+		s.wantFatal(restored, "belongs to cluster memory", "--adopt")
+
+		restored.Adopt = true
+		s.must(restored.catchUp(s.Context()))
+		s.want(`SELECT cluster_id FROM archive_state`, "restored") // although there was nothing to store
+		s.finish("b")
+		s.wantFatal(original, "belongs to cluster restored")
+		s.wantJobs("a")
+
+		original.Adopt = true
+		s.must(original.catchUp(s.Context()))
+		s.wantJobs("a b")
+		s.wantFatal(restored, "belongs to cluster memory") // it adopts only once
+	})
+}
+
 func TestADatabaseServesOneCluster(t *testing.T) {
 	onBoth(t, func(s *site) {
 		s.finish("a")

@@ -23,6 +23,11 @@ type contents struct {
 	spans []span
 }
 
+// belongsTo reports whether the database is new, or bound to the archive's cluster.
+func (c *contents) belongsTo(archive *registry.Archive) bool {
+	return c.clusterID == "" || c.clusterID == archive.ClusterID
+}
+
 // find returns the index of the span with a cursor, or -1.
 func (c *contents) find(at cursor) int {
 	for i := len(c.spans) - 1; i >= 0; i-- {

@@ -35,6 +35,7 @@ func (a *archiver) attach(ctx context.Context) error {
 	}
 	switch {
 	case archive.ID == held.archiveID:
+		err = a.checkCluster(ctx, held, &archive)
 	case held.tip == cursor{} && a.setupProblem != "":
 		err = fatal("%v: %s", a.Database, a.setupProblem)
 	case held.tip == cursor{}:
@@ -48,9 +49,22 @@ func (a *archiver) attach(ctx context.Context) error {
 			a.Database, held.clusterID, held.tip.Position, archive.ClusterID))
 	}
 	if err == nil {
-		a.id, a.attached = held.archiveID, true
+		a.id, a.attached, a.Adopt = held.archiveID, true, false
 	}
 	return err
+}
+
+// checkCluster rejects a restored cluster unless the operator lets it adopt the database. The cluster
+// of a restore drill has the same archive as production, and would mark production's rows as lost.
+func (a *archiver) checkCluster(ctx context.Context, held *contents, archive *registry.Archive) error {
+	if held.belongsTo(archive) {
+		return nil
+	}
+	if !a.Adopt {
+		return fatal("%v belongs to cluster %s, and this is cluster %s: if this cluster has replaced that one, as after a restore, "+
+			"start one archiver with --adopt; in a restore drill, use a copy of the database", a.Database, held.clusterID, archive.ClusterID)
+	}
+	return a.Database.bind(ctx, held, archive.ClusterID)
 }
 
 // prepare creates or upgrades the tables. It creates none if the cluster has an archive, because the
@@ -120,6 +134,8 @@ func (a *archiver) reconcile(ctx context.Context, held *contents) error {
 	}
 	archive := &page.Archive
 	switch at := archive.Cursor; {
+	case !held.belongsTo(archive):
+		return errChanged
 	case held.tip == cursor{} && at.Position == archive.First:
 		return a.Database.startAt(ctx, held, archive)
 	case !held.has(at):
@@ -132,7 +148,7 @@ func (a *archiver) reconcile(ctx context.Context, held *contents) error {
 	lost, regained, err := a.Database.switchTo(ctx, held, archive.ClusterID, common)
 	if err == nil && common != held.tip {
 		a.Logger.Warn("the cluster was restored or rolled back: marked the jobs that it no longer has as lost",
-			"after_position", common.Position, "lost", lost, "no_longer_lost", regained, "cluster", archive.ClusterID, "previous_cluster", held.clusterID)
+			"after_position", common.Position, "lost", lost, "no_longer_lost", regained, "cluster", archive.ClusterID)
 	}
 	return err
 }

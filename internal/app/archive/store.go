@@ -49,8 +49,8 @@ func readContents(ctx context.Context, tx *sql.Tx) (*contents, error) {
 func (d *Database) moveTip(ctx context.Context, held *contents, clusterID string, tip cursor, body func(*sql.Tx) error) error {
 	return d.transact(ctx, forWrite, func(tx *sql.Tx) error {
 		result, err := tx.ExecContext(ctx,
-			`UPDATE archive_state SET cluster_id = $1, history = $2, position = $3 WHERE archive_id = $4 AND history = $5 AND position = $6 AND schema_version = $7`,
-			clusterID, integer(tip.History), integer(tip.Position), held.archiveID, integer(held.tip.History), integer(held.tip.Position), schemaVersion)
+			`UPDATE archive_state SET cluster_id = $1, history = $2, position = $3 WHERE archive_id = $4 AND history = $5 AND position = $6 AND schema_version = $7 AND cluster_id = $8`,
+			clusterID, integer(tip.History), integer(tip.Position), held.archiveID, integer(held.tip.History), integer(held.tip.Position), schemaVersion, held.clusterID)
 		if err != nil {
 			return err
 		}
@@ -59,6 +59,13 @@ func (d *Database) moveTip(ctx context.Context, held *contents, clusterID string
 		}
 		return body(tx)
 	})
+}
+
+// bind records the cluster to which the database belongs, and leaves the tip where it is.
+func (d *Database) bind(ctx context.Context, held *contents, clusterID string) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return d.moveTip(ctx, held, clusterID, held.tip, func(*sql.Tx) error { return nil })
 }
 
 func (d *Database) addSpan(ctx context.Context, tx *sql.Tx, s span, clusterID string, gap bool) error {

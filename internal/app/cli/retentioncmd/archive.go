@@ -67,7 +67,8 @@ The URL is postgres://USER@HOST:PORT/DATABASE or sqlite:FILE. To keep a password
 arguments, put the URL in ` + archiveEnv + `, or use PGPASSWORD or ~/.pgpass.
 
 It waits out an outage of the cluster or the database. It exits with 1 if the database lacks
-jobs that have already left the backlog, or belongs to another cluster.`,
+jobs that have already left the backlog, or belongs to another cluster. A restored cluster is
+another cluster: if it replaces the original, run the command once with --adopt.`,
 		Example: "  holdfast archive run --to sqlite:history.db\n  holdfast archive run --to postgres://holdfast@db.example.com/history --keep 2160h",
 		Args:    cobra.NoArgs,
 	}
@@ -75,6 +76,7 @@ jobs that have already left the backlog, or belongs to another cluster.`,
 	cmd.Flags().DurationVar(&config.Keep, "keep", 0, "delete rows this long after their job finished, for example 2160h; at least 1h, or 0 for never")
 	cmd.Flags().DurationVar(&config.Linger, "linger", 10*time.Second, "how long the cluster keeps a job after it was stored, for clients that await it and for the database's replication")
 	cmd.Flags().StringVar(&config.AcceptGap, "accept-gap", "", "resume despite the gap whose error gave this `token`")
+	cmd.Flags().BoolVar(&config.Adopt, "adopt", false, "bind the database to this restored cluster, and mark the rows that the cluster lacks as lost")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
 		case config.Keep != 0 && config.Keep < time.Hour:
@@ -91,7 +93,10 @@ jobs that have already left the backlog, or belongs to another cluster.`,
 		config.Logger = g.term.Log(slog.LevelInfo).Logger()
 		return g.conn.WithAnyCluster(cmd.Context(), config.Logger, func(s remote.Server) error {
 			config.Cluster = s
-			return archive.Run(cmd.Context(), config)
+			err := archive.Run(cmd.Context(), config)
+			// The flag is for the cluster that the operator meant, and not for one that replaces it later.
+			config.Adopt = false
+			return err
 		})
 	}
 	return cmd
