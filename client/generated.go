@@ -322,9 +322,9 @@ func (c *Client) WorkCounts(ctx context.Context) ([]registry.WorkCount, error) {
 }
 
 // PruneTerminalProcesses deletes every finished process that was last updated before the
-// cutoff, with its events, wake acknowledgments, handle grants and lease. It is atomic only per
-// process, so some may have been deleted when it fails. A retry deletes and reports only the
-// rest. See spec 5.31 and A10.
+// cutoff, with its events, wake acknowledgments, handle grants and lease. It spares a job that
+// another job still needs. It is atomic only per process, so some may have been deleted when it
+// fails. A retry deletes and reports only the rest. See spec 5.31 and A10.
 func (c *Client) PruneTerminalProcesses(ctx context.Context, cutoffEpochMs uint64) (registry.ProcessPruneReport, error) {
 	return ask(ctx, c, "PruneTerminalProcesses", wire.PruneTerminalProcessesRequest(cutoffEpochMs), new(pb.PruneTerminalProcessesResponse), wire.PruneTerminalProcessesResult)
 }

@@ -147,3 +147,19 @@ func TestAPruneByFilterLeavesWhatHasChanged(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAPruneByFilterReturnsToAJobThatALaterPageFrees(t *testing.T) {
+	f := newFamily(t)
+	f.add("z-parent", "order", "", nil)
+	f.add("a-child", "order", "z-parent", nil)
+	f.add("running", "order", "", nil)
+	f.add("needed", "order", "running", nil)
+	f.succeed("a-child")
+	f.succeed("needed")
+	f.fail("z-parent")
+	endedProcesses(t, f.Registry, 1200)
+	report, err := f.PruneProcesses(t.Context(), ^uint64(0), registry.ProcessListFilter{})
+	if err != nil || report.PrunedProcesses != 1202 || report.SparedJobs != 1 {
+		t.Errorf("%+v (%v)", report, err)
+	}
+}

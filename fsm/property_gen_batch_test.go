@@ -106,7 +106,7 @@ func drawn(op model.Op, command fsm.Command) model.Op {
 		for _, c := range body.Processes {
 			chosen = append(chosen, model.Chosen(c))
 		}
-		return model.PruneProcesses{Chosen: chosen, Outlived: body.Outlived, WhenFull: body.WhenFull}
+		return model.PruneProcesses{Chosen: chosen, Outlived: body.Outlived, WhenFull: body.WhenFull, Spares: body.Spares}
 	case *fsm.DeleteLocks:
 		return model.DeleteLocks{}
 	case *fsm.OpenSession:

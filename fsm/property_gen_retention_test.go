@@ -74,7 +74,7 @@ func pruned(result fsm.Result, err error) model.Answer {
 	}
 	return answerOf(err, func(a *model.Answer) {
 		if result.Pruned != nil {
-			a.Pruned = &registry.ProcessPruneReport{PrunedProcesses: result.Pruned.Processes, PrunedEvents: result.Pruned.Events}
+			a.Pruned = &registry.ProcessPruneReport{PrunedProcesses: result.Pruned.Processes, PrunedEvents: result.Pruned.Events, SparedJobs: result.Pruned.Spared}
 		}
 	})
 }

@@ -75,6 +75,9 @@ func (h *harness) spawnCall(t *rapid.T, id string) *call {
 	if slices.Contains(readerIDs, r.ID) {
 		r.Identity.Kind, r.EventTypes = "reader", []registry.ProcessEventType{declare("work.step", registry.EventSemanticsSpec{})}
 	}
+	if h.model.MarksLocks && r.EventTypes == nil && rapid.Bool().Draw(t, "spared by a prune") {
+		r.EventTypes = []registry.ProcessEventType{declare("work.step", registry.EventSemanticsSpec{})}
+	}
 	if h.model.HasTrees {
 		r.Policy.CleanupMs = pick(t, []uint64{0, 3000, 0, 60_000, 1}, "cleanup")
 	}

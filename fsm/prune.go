@@ -1,6 +1,11 @@
 package fsm
 
-import "github.com/holdfast-registry/holdfast/registry"
+import (
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
 
 // The bounds of one step of a prune, so that no entry takes long: how many processes it
 // removes, and how many events and grants of theirs. Spec A10.
@@ -8,6 +13,9 @@ const (
 	maxPrunedProcesses = 1000
 	maxPrunedEvents    = 20_000
 )
+
+// SparingFormat is the first format in which a prune spares the jobs that other jobs need.
+const SparingFormat uint32 = 8
 
 // PruneTerminalProcesses is one bounded step of PruneTerminalProcesses, spec
 // 5.31.
@@ -25,18 +33,24 @@ type PruneStep struct {
 	CutoffMs uint64 `codec:"3,omitempty"`
 	// More is true if rows remain to be pruned.
 	More bool `codec:"4,omitempty"`
+	// Spared counts the selected jobs that another job still needs. Only the last step sets it.
+	Spared uint64 `codec:"5,omitempty,format=8"`
 }
 
 // A cutoff in the future is brought down to the present time. Otherwise a prune would also
 // remove the processes that end while it runs, and might never be done. A10.
 func (c *PruneTerminalProcesses) apply(s *state, _ Command) Result {
 	step := pruneStep{PruneStep: PruneStep{CutoffMs: min(c.CutoffMs, addClamped(s.ClockMs, 1, 0))}}
+	if s.Format >= SparingFormat {
+		step.selects = func(root *process) bool { return root.updatedAtMs < step.CutoffMs }
+	}
 	for step.takeOrphans(s) {
 		p := step.nextRoot(s)
-		if p == nil || !step.take(s, p) {
+		if p == nil || !step.takeOrSpare(s, p) {
 			break
 		}
 	}
+	step.revisitSpared(s)
 	return Result{Pruned: &step.PruneStep}
 }
 
@@ -47,6 +61,9 @@ type pruneStep struct {
 	removed int
 	// reached is where nextRoot resumes, so that a step passes a retained root only once.
 	reached moment
+	// selects reports whether the prune covers a finished root. It is nil if the step spares no job.
+	selects func(root *process) bool
+	spared  []*process
 }
 
 // nextRoot returns the oldest root before the cutoff that may be removed, or nil.
@@ -55,10 +72,10 @@ func (t *pruneStep) nextRoot(s *state) (root *process) {
 		if at.ms >= t.CutoffMs {
 			return false
 		}
-		t.reached = at
-		if p, _ := s.processes.Get(at.id); !s.pinned(p) {
+		if p, _ := s.processes.Get(at.id); at != t.reached && !s.pinned(p) {
 			root = p
 		}
+		t.reached = at
 		return root == nil
 	})
 	return root
@@ -73,6 +90,32 @@ func (t *pruneStep) takeOrphans(s *state) bool {
 		}
 	}
 	return true
+}
+
+// takeOrSpare is like take, but leaves a job whose outcome another job may still read. See spec 5.31.
+func (t *pruneStep) takeOrSpare(s *state, p *process) bool {
+	if t.selects != nil && rules.IsJob(p.common) && (s.queue.wokenBy[p.id] > 0 || s.retainingCause(p) != nil || s.reliedOn(p, t.selects)) {
+		t.spared = append(t.spared, p)
+		return true
+	}
+	return t.take(s, p)
+}
+
+// revisitSpared removes the spared jobs that only removed ones have needed, and counts the rest. It goes
+// backward, because a job usually finishes after those that it needs.
+func (t *pruneStep) revisitSpared(s *state) {
+	for taken := uint64(0); taken < t.Processes && !t.More; {
+		spared := t.spared
+		taken, t.spared = t.Processes, nil
+		for _, p := range slices.Backward(spared) {
+			if !t.takeOrSpare(s, p) || !t.takeOrphans(s) {
+				return
+			}
+		}
+	}
+	if !t.More {
+		t.Spared = uint64(len(t.spared))
+	}
 }
 
 // take removes a process that has ended. If the step has reached its bounds, it removes
@@ -102,6 +145,8 @@ type PruneProcesses struct {
 	Outlived bool `codec:"2,omitempty"`
 	// WhenFull says that the leader needs room, so [registry.RetentionRule.WhenFullAfterMs] applies.
 	WhenFull bool `codec:"3,omitempty,format=6"`
+	// Spares skips any job that another job still needs.
+	Spares bool `codec:"4,omitempty,format=8"`
 }
 
 // Prunable is a process as the leader saw it. It is skipped if it has changed since.
@@ -114,6 +159,9 @@ func (*PruneProcesses) Kind() Kind { return KindPruneProcesses }
 
 func (c *PruneProcesses) apply(s *state, _ Command) Result {
 	var step pruneStep
+	if c.Spares {
+		step.selects = func(root *process) bool { return slices.Contains(c.Processes, Prunable{root.id, root.revision}) }
+	}
 	for _, seen := range c.Processes {
 		p, ok := s.processes.Get(seen.ProcessID)
 		if !ok || !p.ended() || p.attached() || p.revision != seen.Revision || c.Outlived && !s.outlived(p, c.WhenFull) {
@@ -122,10 +170,11 @@ func (c *PruneProcesses) apply(s *state, _ Command) Result {
 		if s.pinned(p) {
 			continue
 		}
-		if !step.take(s, p) {
+		if !step.takeOrSpare(s, p) {
 			break
 		}
 	}
 	step.takeOrphans(s)
+	step.revisitSpared(s)
 	return Result{Pruned: &step.PruneStep}
 }

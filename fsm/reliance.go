@@ -90,7 +90,8 @@ const maxReliersExamined = 1000
 
 // reliedOn reports whether a process that relies on holder is unfinished, or is retained so that it can
 // be continued. It never asks whether that one is relied on in turn, or two could retain each other for ever.
-func (s *state) reliedOn(holder *process, nowMs uint64) (relied bool) {
+// isDue reports whether a finished root is itself due for deletion.
+func (s *state) reliedOn(holder *process, isDue func(root *process) bool) (relied bool) {
 	examined := 0
 	concrete(s.reliances.byHolder).Ascend(reliance{HolderID: holder.id}, func(row reliance) bool {
 		if row.HolderID != holder.id {
@@ -100,7 +101,7 @@ func (s *state) reliedOn(holder *process, nowMs uint64) (relied bool) {
 		for p != nil && !relied {
 			examined++
 			root := s.rootOf(p)
-			relied = examined > maxReliersExamined || !p.ended() || root != nil && !s.treeOutlived(root, nowMs)
+			relied = examined > maxReliersExamined || !p.ended() || root != nil && (!s.treeFinished(root) || !isDue(root))
 			p = s.retainingCause(root)
 		}
 		return !relied
@@ -108,7 +109,11 @@ func (s *state) reliedOn(holder *process, nowMs uint64) (relied bool) {
 	return relied
 }
 
-// treeOutlived reports whether a whole tree has finished, and the retention period of its root has elapsed.
-func (s *state) treeOutlived(root *process, nowMs uint64) bool {
-	return root.ended() && s.trees.descendants[root.firstLife()].Running == 0 && s.periodElapsed(root, nowMs)
+func (s *state) treeFinished(root *process) bool {
+	return root.ended() && s.trees.descendants[root.firstLife()].Running == 0
+}
+
+// dueAt is the condition of reliedOn for retention.
+func (s *state) dueAt(nowMs uint64) func(root *process) bool {
+	return func(root *process) bool { return s.periodElapsed(root, nowMs) }
 }

@@ -65,7 +65,7 @@ func (s *state) ruleOf(p *process) registry.RetentionRule {
 // outlived reports whether a finished process may be deleted: it is old enough, and no other process
 // needs it.
 func (s *state) outlived(p *process, whenFull bool) bool {
-	return s.oldEnough(p, s.ClockMs, whenFull) && !s.needed(p, nil) && !s.reliedOn(p, s.ClockMs)
+	return s.oldEnough(p, s.ClockMs, whenFull) && !s.needed(p, nil) && !s.reliedOn(p, s.dueAt(s.ClockMs))
 }
 
 func (s *state) oldEnough(p *process, nowMs uint64, whenFull bool) bool {
@@ -248,7 +248,7 @@ func (c *retentionScan) look(id string) {
 		c.hold(p)
 		return
 	}
-	if s.reliedOn(p, c.NowMs) || c.guardsAChild(p) {
+	if s.reliedOn(p, s.dueAt(c.NowMs)) || c.guardsAChild(p) {
 		return
 	}
 	if c.makesRoom() && !c.countRoom(p) {

@@ -212,9 +212,9 @@ type Leases interface {
 // Retention deletes finished processes. [Pruning] adds filters and automatic retention rules.
 type Retention interface {
 	// PruneTerminalProcesses deletes every finished process that was last updated before the
-	// cutoff, with its events, wake acknowledgments, handle grants and lease. It is atomic only per
-	// process, so some may have been deleted when it fails. A retry deletes and reports only the
-	// rest. See spec 5.31 and A10.
+	// cutoff, with its events, wake acknowledgments, handle grants and lease. It spares a job that
+	// another job still needs. It is atomic only per process, so some may have been deleted when it
+	// fails. A retry deletes and reports only the rest. See spec 5.31 and A10.
 	PruneTerminalProcesses(ctx context.Context, cutoffEpochMs uint64) (ProcessPruneReport, error)
 }
 
@@ -222,6 +222,8 @@ type Retention interface {
 type ProcessPruneReport struct {
 	PrunedProcesses uint64 `json:"pruned_processes"`
 	PrunedEvents    uint64 `json:"pruned_events"`
+	// SparedJobs counts the selected jobs that were not deleted, because another job still needs them.
+	SparedJobs uint64 `json:"spared_jobs,omitzero"`
 }
 
 // DurabilityTier says whether acknowledged writes survive a restart.

@@ -170,8 +170,7 @@ func TestContinueFrom_DeletedChildIsSpawnedAgain(t *testing.T) {
 		return err
 	}, func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
-		_, err := s.PruneProcesses(s.Context(), uint64(time.Now().UnixMilli()), allTasks)
-		s.must(err)
+		pruneEvenIfNeeded(s.T, s.Registry, allTasks)
 		s.rejects("order", registry.Continuation{}, "--from with its name")
 		s.continues("order", registry.Continuation{From: "card"}, 0)
 		s.completesWith("reserve", "card")

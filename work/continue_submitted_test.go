@@ -54,8 +54,7 @@ func TestContinue_ReplacedChildStaysFailed(t *testing.T) {
 func TestContinue_PrunedFallbackChildNeedsAnOperator(t *testing.T) {
 	runShop(t, paysByAnotherChild(work.CausedBy("order")), func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
-		_, err := s.PruneProcesses(s.Context(), uint64(time.Now().UnixMilli()), registry.ProcessListFilter{IDPrefix: "invoice"})
-		s.must(err)
+		pruneEvenIfNeeded(s.T, s.Registry, registry.ProcessListFilter{IDPrefix: "invoice"})
 		s.bulk(allTasks, "0 [{handled 1}]")
 		s.rejects("order", registry.Continuation{}, "`invoice`, which was deleted")
 	})

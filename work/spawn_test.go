@@ -339,11 +339,6 @@ func TestSpawn_FinishedParentCancelsAttachedChildren(t *testing.T) {
 	}
 }
 
-func (s *treeScenario) prune() {
-	_, err := s.PruneProcesses(s.Context(), 1<<62, registry.ProcessListFilter{Status: registry.StatusAny})
-	check(s.T, err)
-}
-
 func TestChild_ResultSurvivesPruning(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		results, err := work.All(ctx, s.spawn(ctx, task{Name: "attached"}), s.spawn(ctx, task{Name: "detached"}, work.Detached()))
@@ -358,7 +353,11 @@ func TestChild_ResultSurvivesPruning(t *testing.T) {
 		if history := string(s.history()); strings.Contains(history, `"value":"attached"`) || !strings.Contains(history, `"value":"detached"`) {
 			s.Errorf("the journal should have only the result of the detached child: %s", history)
 		}
-		s.prune()
+		report, err := s.PruneProcesses(s.Context(), 1<<62, registry.ProcessListFilter{})
+		if err != nil || report != (registry.ProcessPruneReport{SparedJobs: 2}) {
+			s.Errorf("the prune reports %+v, %v", report, err)
+		}
+		pruneEvenIfNeeded(s.T, s.Registry, registry.ProcessListFilter{})
 		s.has("attached:completed")
 		s.completes("[attached detached child_deleted]")
 	})

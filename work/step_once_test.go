@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -84,9 +85,9 @@ func TestStepOnce_ARestartDoesNotRepeatItInADeletedChild(t *testing.T) {
 		return nil, cmp.Or(err, s.down())
 	}, func(s *scenario) {
 		s.fails("down", "503")
-		report, err := s.r.PruneTerminalProcesses(s.Context(), s.record().EndedAtMs-30_000)
-		if err != nil || report.PrunedProcesses != 1 {
-			t.Fatalf("the prune returned %+v, %v", report, err)
+		pruneEvenIfNeeded(t, s.r.(*memory.Registry), registry.ProcessListFilter{CausedBy: "job"})
+		if children, err := s.r.ListProcesses(s.Context(), registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: "job"}, registry.PageRequest{}); err != nil || len(children.Items) > 0 {
+			t.Fatalf("the prune has left %+v, %v", children.Items, err)
 		}
 		if err := s.resume(registry.Continuation{Restart: true}); err == nil || !strings.Contains(err.Error(), "--include-once") {
 			t.Errorf("the restart returned %v", err)

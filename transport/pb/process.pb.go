@@ -3139,8 +3139,10 @@ type ProcessPruneReport struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	PrunedProcesses uint64                 `protobuf:"varint,1,opt,name=pruned_processes,json=prunedProcesses,proto3" json:"pruned_processes,omitempty"`
 	PrunedEvents    uint64                 `protobuf:"varint,2,opt,name=pruned_events,json=prunedEvents,proto3" json:"pruned_events,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The selected jobs that were not deleted, because another job still needs them.
+	SparedJobs    uint64 `protobuf:"varint,3,opt,name=spared_jobs,json=sparedJobs,proto3" json:"spared_jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProcessPruneReport) Reset() {
@@ -3183,6 +3185,13 @@ func (x *ProcessPruneReport) GetPrunedProcesses() uint64 {
 func (x *ProcessPruneReport) GetPrunedEvents() uint64 {
 	if x != nil {
 		return x.PrunedEvents
+	}
+	return 0
+}
+
+func (x *ProcessPruneReport) GetSparedJobs() uint64 {
+	if x != nil {
+		return x.SparedJobs
 	}
 	return 0
 }
@@ -4521,10 +4530,12 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x14revoked_handle_count\x18\x02 \x01(\x04R\x12revokedHandleCount\x12,\n" +
 	"\x12deleted_wake_count\x18\x03 \x01(\x04R\x10deletedWakeCount\x120\n" +
 	"\x14orphaned_process_ids\x18\x04 \x03(\tR\x12orphanedProcessIds\x122\n" +
-	"\x15preserved_process_ids\x18\x05 \x03(\tR\x13preservedProcessIds\"d\n" +
+	"\x15preserved_process_ids\x18\x05 \x03(\tR\x13preservedProcessIds\"\x85\x01\n" +
 	"\x12ProcessPruneReport\x12)\n" +
 	"\x10pruned_processes\x18\x01 \x01(\x04R\x0fprunedProcesses\x12#\n" +
-	"\rpruned_events\x18\x02 \x01(\x04R\fprunedEvents\"`\n" +
+	"\rpruned_events\x18\x02 \x01(\x04R\fprunedEvents\x12\x1f\n" +
+	"\vspared_jobs\x18\x03 \x01(\x04R\n" +
+	"sparedJobs\"`\n" +
 	"\x17ProcessHandleDescriptor\x12\x17\n" +
 	"\x04kind\x18\x01 \x01(\tH\x00R\x04kind\x88\x01\x01\x12\x19\n" +
 	"\x05label\x18\x02 \x01(\tH\x01R\x05label\x88\x01\x01B\a\n" +

@@ -2927,6 +2927,7 @@ func processPruneReportToPB(in *registry.ProcessPruneReport) *pb.ProcessPruneRep
 func fillProcessPruneReport(out *pb.ProcessPruneReport, in *registry.ProcessPruneReport) {
 	out.PrunedProcesses = in.PrunedProcesses
 	out.PrunedEvents = in.PrunedEvents
+	out.SparedJobs = in.SparedJobs
 }
 
 func (d *decoder) processPruneReport(m *pb.ProcessPruneReport) registry.ProcessPruneReport {
@@ -2936,6 +2937,7 @@ func (d *decoder) processPruneReport(m *pb.ProcessPruneReport) registry.ProcessP
 	return registry.ProcessPruneReport{
 		PrunedProcesses: m.PrunedProcesses,
 		PrunedEvents:    m.PrunedEvents,
+		SparedJobs:      m.SparedJobs,
 	}
 }
 

@@ -70,7 +70,7 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 		if percent >= LowHeadroomPercent {
 			text += ", queued jobs start one at a time, and running jobs may be waiting to store their results"
 		}
-		advice := "free memory now: holdfast process prune --older-than 1h (use a shorter age if that finds nothing, and --roots to spare children that a parent has yet to read; cancel jobs if none has finished); " + afterPrune
+		advice := "free memory now: holdfast process prune --older-than 1h (use a shorter age if that finds nothing; cancel jobs if none has finished); " + afterPrune
 		if c.Archive.BacklogBytes > m.StateBytes/2 {
 			advice = "most of it is waiting for the archive, and no prune frees that: see holdfast archive status, or " + moreMemory
 		}

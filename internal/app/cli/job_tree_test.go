@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -20,6 +22,22 @@ func (d *desk) child(parent, id string, link *registry.ParentLink, opts ...work.
 		opts = append(opts, work.CausedBy(parent))
 	}
 	if _, err := work.Submit(d.t.Context(), d.Registry, "tool", nil, opts...); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// deleteEvenIfNeeded deletes a job as a prune did below storage format 8.
+func (d *desk) deleteEvenIfNeeded(id string) {
+	d.t.Helper()
+	var log decide.Log
+	decide.Through(d.Registry.Registry, func(own decide.Log) decide.Log {
+		log = own
+		return own
+	})
+	_, err := log.Propose(d.t.Context(), func(records decide.Records) (fsm.Command, error) {
+		return fsm.Command{Body: &fsm.PruneProcesses{Processes: []fsm.Prunable{{ProcessID: id, Revision: records.Process(id).Revision}}}}, nil
+	})
+	if err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -70,8 +88,7 @@ func TestJobTree_FollowsRecordedCauses(t *testing.T) {
 	}
 	d.sees("job tree run --limit 3", "└─ fetch-1", "└─ … 5 more")
 	d.sees("job tree cause-1", "parent run, as search/cause")
-	d.nowMs++
-	d.must("process", "prune", "--older-than", "0s", "--yes", "--id-prefix", "fetch-1")
+	d.deleteEvenIfNeeded("fetch-1")
 	d.sees("job tree run", "stopped by fetch-1: busy: 429")
 }
 

@@ -41,6 +41,16 @@ func (d *desk) remain(want string) {
 	}
 }
 
+func TestProcessPrune_ReportsSparedJobs(t *testing.T) {
+	d := newDesk(t)
+	d.job("parent")
+	d.child("parent", "result", nil)
+	d.succeed("result")
+	d.nowMs += hour
+	d.sees("process prune --older-than 1m --yes", "deleted processes 0", "spared jobs 1", "cancel and prune those too")
+	d.remain("parent result")
+}
+
 func TestProcessPrune(t *testing.T) {
 	t.Run("it counts on the cluster's clock, which no call has moved for hours", func(t *testing.T) {
 		d := pruneDesk(t)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -202,8 +203,9 @@ func TestGroup_OnlyItsEndPreventsASuspension(t *testing.T) {
 	a.poll().advance(`"suspend": true, ` + waits).has(`{"state": "running", "resolved": [{"value": 1}, {}, {"value": 2}]}`)
 }
 
+// Only a prune below format 8 deletes the children of an unfinished job.
 func TestSuspension_SurvivesAPruneAndASnapshot(t *testing.T) {
-	a := start(t, 1, nil)
+	a := start(t, 1, func(config *node.Config) { config.HoldFormat = 7 })
 	a.submit("parent", "")
 	x := a.poll()
 	for _, name := range []string{"attached", "read", "unread"} {

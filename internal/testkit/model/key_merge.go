@@ -85,23 +85,26 @@ func (s *State) rely(holder *Process, r registry.ProcessRegistration) {
 }
 
 // IsReliedOn reports whether a process is retained for one whose submission it has absorbed.
-func (s *State) IsReliedOn(holder *Process) bool {
+func (s *State) IsReliedOn(holder *Process) bool { return s.isReliedOn(holder, s.periodElapsed) }
+
+// isReliedOn disregards the finished trees whose root is due for deletion.
+func (s *State) isReliedOn(holder *Process, isDue func(*Process) bool) bool {
 	for _, p := range s.Processes {
-		if slices.Contains(holder.Reliers, p.FirstLife) && p.State != registry.StateCompleted && s.mayStillRun(p) {
+		if slices.Contains(holder.Reliers, p.FirstLife) && p.State != registry.StateCompleted && s.mayStillRun(p, isDue) {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *State) mayStillRun(p *Process) bool {
+func (s *State) mayStillRun(p *Process, isDue func(*Process) bool) bool {
 	if p == nil || p.State == registry.StateRunning {
 		return p != nil
 	}
 	for p != nil && p.IsAttached() {
 		p = s.Parent(p)
 	}
-	return p != nil && (p.State == registry.StateRunning || s.descendants(p).Running > 0 || !s.periodElapsed(p) || s.mayStillRun(s.retainingCause(p)))
+	return p != nil && (p.State == registry.StateRunning || s.descendants(p).Running > 0 || !isDue(p) || s.mayStillRun(s.retainingCause(p), isDue))
 }
 
 // debounce extends the delay of a process that has a debounce key.

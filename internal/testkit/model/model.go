@@ -64,7 +64,8 @@ type State struct {
 	// serial keys fails a child, and streams have tails. See spec A35 and 10.1. It also enables spec 15.
 	KeepsRelied bool
 	// MarksLocks enables the behavior of format 8 and later: locks are exempt from the rules for jobs, and
-	// the holders of a name are bounded. [State.MarkLocks] sets it. See spec 20.
+	// the holders of a name are bounded. [State.MarkLocks] sets it. See spec 20. It also makes
+	// a prune spare the jobs that are needed.
 	MarksLocks bool
 	// MergesLabels enables the behavior of format 8 and later: a debounce merge replaces the labels. See spec A35.
 	MergesLabels bool

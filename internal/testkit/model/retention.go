@@ -8,8 +8,8 @@ type PruneTerminalProcesses struct{ CutoffMs uint64 }
 func (op PruneTerminalProcesses) step(s *State) Answer {
 	// Outgrown children go first, and with them the compensations that their roots wait for.
 	before := s.Revision
-	orphans := s.prune(nil, nil).Pruned
-	a := s.prune(s.ids(), func(p *Process) bool { return p.UpdatedAtMs < op.CutoffMs })
+	orphans := s.prune(nil, nil, false).Pruned
+	a := s.prune(s.ids(), func(p *Process) bool { return p.UpdatedAtMs < op.CutoffMs }, s.MarksLocks)
 	a.Pruned.PrunedProcesses += orphans.PrunedProcesses
 	a.Pruned.PrunedEvents += orphans.PrunedEvents
 	s.Revision = min(s.Revision, before+1)
@@ -23,6 +23,8 @@ type PruneProcesses struct {
 	Outlived bool
 	// WhenFull also allows the processes that their rule gives up for room.
 	WhenFull bool
+	// Spares leaves the jobs that are still needed.
+	Spares bool
 }
 
 // Chosen is a process as it was chosen.
@@ -39,7 +41,7 @@ func (op PruneProcesses) step(s *State) Answer {
 	}
 	return s.prune(ids, func(p *Process) bool {
 		return p.Revision == revisions[p.Registration.ID] && (!op.Outlived || s.Outlived(p) || op.WhenFull && s.Expendable(p))
-	})
+	}, op.Spares)
 }
 
 // SetRetention and RemoveRetention model spec A29.
@@ -95,12 +97,22 @@ func (s *State) periodElapsed(p *Process) bool {
 
 // Needed reports whether a finished process is retained for the sake of another.
 func (s *State) Needed(p *Process) bool {
+	return s.hasWoken(p) || s.descendants(p).Running > 0 || s.retainingCause(p) != nil || s.IsReliedOn(p) || s.AwaitsHandler(p)
+}
+
+// isNeededJob reports whether a prune spares a process that it has selected. See spec 5.31.
+func (s *State) isNeededJob(p *Process, selects func(*Process) bool) bool {
+	return p.declared("work.step") != nil && (s.hasWoken(p) || s.retainingCause(p) != nil || s.isReliedOn(p, selects))
+}
+
+// hasWoken reports whether an unfinished process was suspended until p finished.
+func (s *State) hasWoken(p *Process) bool {
 	for _, other := range s.Processes {
 		if other.State == registry.StateRunning && other.WokenBy == p.Registration.ID {
 			return true
 		}
 	}
-	return s.descendants(p).Running > 0 || s.retainingCause(p) != nil || s.IsReliedOn(p) || s.AwaitsHandler(p)
+	return false
 }
 
 // retainingCause returns the cause of p if that retains it, or nil.
@@ -121,8 +133,8 @@ func (s *State) wakeBy(p *Process, ended string) {
 }
 
 // prune deletes the given roots that have finished and need not be retained, and then whatever is
-// left of deleted trees and has finished. See spec A34.
-func (s *State) prune(ids []string, may func(*Process) bool) Answer {
+// left of deleted trees and has finished. See spec A34. With spares, the jobs that are still needed remain.
+func (s *State) prune(ids []string, may func(*Process) bool, spares bool) Answer {
 	var report registry.ProcessPruneReport
 	remove := func(id string) {
 		p := s.Processes[id]
@@ -141,14 +153,33 @@ func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 		report.PrunedProcesses++
 		report.PrunedEvents += uint64(len(p.Events))
 	}
-	for _, id := range ids {
-		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && !s.AwaitsCompensation(p) && !s.AwaitsHandler(p) && !s.isHeldLock(p) && may(p) {
+	var spared []string
+	take := func(id string) {
+		if spares && s.isNeededJob(s.Processes[id], may) {
+			spared = append(spared, id)
+		} else {
 			remove(id)
 		}
 	}
-	for orphans := s.Orphans(); len(orphans) > 0; orphans = s.Orphans() {
-		remove(orphans[0])
+	for _, id := range ids {
+		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && !s.AwaitsCompensation(p) && !s.AwaitsHandler(p) && !s.isHeldLock(p) && may(p) {
+			take(id)
+		}
 	}
+	for {
+		for orphans := s.Orphans(); len(orphans) > 0; orphans = s.Orphans() {
+			remove(orphans[0])
+		}
+		again := spared
+		spared = nil
+		for _, id := range again {
+			take(id)
+		}
+		if len(spared) == len(again) {
+			break
+		}
+	}
+	report.SparedJobs = uint64(len(spared))
 	if report.PrunedProcesses > 0 {
 		s.Revision++
 	}

@@ -36,8 +36,7 @@ the count. Deleted IDs can be registered again.
 The filters of "process list" restrict what is deleted. A spawned child is deleted only with
 its root, whatever its own age, kind and status, unless it is detached. If it is unfinished, it
 is canceled first, but a tree with an unfinished compensating child is skipped. No other
-unfinished process is deleted. A running job may still need the children that it made with
-CausedBy: --roots spares them.
+unfinished process is deleted. A job that another job still needs is spared, and counted.
 
 The command asks for confirmation unless --yes is given. An interrupted prune never leaves
 a process partly deleted; run it again to finish. Raise --timeout for large deletions.`,
@@ -74,6 +73,10 @@ a process partly deleted; run it again to finish. Raise --timeout for large dele
 				t.Row("deleted processes", ui.Number(report.PrunedProcesses))
 				t.Row("deleted events", ui.Number(report.PrunedEvents))
 				t.Row("last updated before", ui.Time(cutoffMs))
+				if report.SparedJobs > 0 {
+					t.Row("spared jobs", ui.Number(report.SparedJobs))
+					t.Line("Other jobs still need them. Prune again once those have completed, or cancel and prune those too.")
+				}
 				if status, _ := s.GetArchive(ctx); status.Last > status.Cursor.Position { // the call only adds a hint
 					t.Line("The archive has yet to store " + describeBacklog(&status) + ", whose memory is freed only then.")
 				}
@@ -113,7 +116,7 @@ func (g *group) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filte
 		which = "every matching finished process"
 	}
 	question := fmt.Sprintf("This deletes %s last updated before %s\n"+
-		"(cluster clock), with all its data and attached children: currently %s.\nType yes to continue: ", which, ui.Time(cutoffMs), what)
+		"(cluster clock), with all its data and attached children: currently %s.\nJobs that other jobs still need are spared. Type yes to continue: ", which, ui.Time(cutoffMs), what)
 	return cutoffMs, g.term.Confirm(cmd.Context(), question, ui.NotConfirmed("not confirmed; nothing was deleted"))
 }
 
