@@ -88,6 +88,9 @@ const (
 	handshakeFast    = 100 * time.Millisecond
 	handshakeSlow    = time.Second
 	handshakeFastFor = 10 * time.Second
+	// maxSilence is how long a member without a leader waits at most before it contacts its peers. With long
+	// timeouts, their greetings would otherwise expire, and the status would call them unreachable.
+	maxSilence = 2 * time.Second
 	// handshakeRetry is the delay before a round that an untrusted greeting triggers.
 	handshakeRetry = 10 * time.Millisecond
 )
@@ -361,7 +364,7 @@ func (s *handshaker) handshakeAll() {
 	switch {
 	case s.unjoined():
 		ids = s.config.founderIDs()
-	case time.Duration(s.raft.lastContactMs())*time.Millisecond > 2*s.config.Timing.Heartbeat, !s.hasServedFormat():
+	case time.Duration(s.raft.lastContactMs())*time.Millisecond > min(2*s.config.Timing.Heartbeat, maxSilence), !s.hasServedFormat():
 		ids = s.memberIDs()
 	}
 	var attempts sync.WaitGroup

@@ -77,18 +77,21 @@ func TestNodesThatLostTheirDisksFormNoCluster(t *testing.T) {
 	}
 }
 
-func TestANewClusterSaysThatItIsForming(t *testing.T) {
-	t.Parallel()
-	c := nodetest.New(t, 3, func(config *node.Config) {
-		config.Timing.Heartbeat, config.Timing.Election = time.Hour, time.Hour // no node ever campaigns
-	})
+// startWithoutElection starts a new cluster in which no node ever campaigns.
+func startWithoutElection(t *testing.T) *nodetest.Cluster {
+	c := nodetest.New(t, 3, func(config *node.Config) { config.Timing.Heartbeat, config.Timing.Election = time.Hour, time.Hour })
 	for i := range c.Nodes {
 		c.StartNode(i, c.Dir(i))
 	}
-	for _, n := range c.Nodes {
+	return c
+}
+
+func TestANewClusterSaysThatItIsForming(t *testing.T) {
+	t.Parallel()
+	for _, n := range startWithoutElection(t).Nodes {
 		nodetest.Eventually(t, "the node has joined", func() error {
 			status, err := n.ClusterStatus(t.Context())
-			if strings.Contains(status.Waiting, "recover") {
+			if strings.Contains(status.Waiting, "missing this cluster's data") {
 				t.Fatalf("it says %q", status.Waiting)
 			}
 			if status.ClusterID == "" || !strings.Contains(status.Waiting, "the cluster is forming") {
@@ -96,6 +99,16 @@ func TestANewClusterSaysThatItIsForming(t *testing.T) {
 			}
 			return err
 		})
+	}
+}
+
+func TestANewClusterSaysThatItIsFormingDuringALongElection(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	c := startWithoutElection(t)
+	time.Sleep(6 * time.Second) // the greetings of the bootstrap expire
+	for _, n := range c.Nodes {
+		awaitStandstill(t, n, "the cluster is forming")
 	}
 }
 
