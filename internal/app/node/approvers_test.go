@@ -91,6 +91,7 @@ func TestApprovers_OnEveryPath(t *testing.T) {
 	wantCode(t, "a question without approvers", inBatch(roundRequest("other", 1, 9), answerRequest(9)), 0)
 }
 
+// Covers G24.
 func TestSessionToken_AnswersNoQuestionWithoutApprovers(t *testing.T) {
 	for _, format := range []uint32{7, 8} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
