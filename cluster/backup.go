@@ -37,6 +37,10 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 		return err
 	}
 	snapshot := n.replica.machine.Snapshot()
+	readsFormat := registry.OptionsFrom(ctx).BackupFormat
+	if n.config.BackupValues != nil {
+		snapshot.IncludeValues(n.config.BackupValues(ctx), readsFormat)
+	}
 	parts := bufio.NewWriterSize(writerFunc(func(data []byte) (int, error) {
 		if err := ctx.Err(); err != nil {
 			return 0, err
@@ -45,7 +49,10 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 		part.Processes, part.AllProcesses = snapshot.Progress()
 		return len(data), receive(part)
 	}), backupPartBytes)
-	if err := errors.Join(snapshot.WriteBackup(parts, registry.OptionsFrom(ctx).BackupFormat), parts.Flush()); err != nil {
+	if err := errors.Join(snapshot.WriteBackup(parts, readsFormat), parts.Flush()); err != nil {
+		return err
+	}
+	if err := snapshot.CheckValues(); err != nil {
 		return err
 	}
 	now := n.config.Clock.WallMs()
@@ -63,17 +70,23 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // WriteFile atomically creates or replaces a file. The data is written to path.*.partial and
 // renamed once it has been synced, so an existing file stays intact until then.
 func WriteFile(path string, write func(io.Writer) error) error {
+	return WriteFileWithSuffix(path, func(w io.Writer) (string, error) { return "", write(w) })
+}
+
+// WriteFileWithSuffix is like [WriteFile], but appends the result of write to the file's final name.
+func WriteFileWithSuffix(path string, write func(io.Writer) (suffix string, err error)) error {
 	dir := filepath.Dir(path)
 	// A unique name keeps concurrent writers to the same path apart.
 	partial, err := os.CreateTemp(dir, filepath.Base(path)+".*.partial")
 	if err != nil {
 		return err
 	}
-	if err = write(partial); err == nil {
+	suffix, err := write(partial)
+	if err == nil {
 		err = fsync.File(partial)
 	}
 	if err = errors.Join(err, partial.Close()); err == nil {
-		err = os.Rename(partial.Name(), path)
+		err = os.Rename(partial.Name(), path+suffix)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(partial.Name()))

@@ -161,8 +161,8 @@ type NewCluster struct {
 	// ResetClock sets the cluster's clock back to this machine's time. Without it, a state whose
 	// clock is ahead is rejected.
 	ResetClock bool
-	// Hold dispatches no job, old or new, until an operator releases it or lifts the hold.
-	Hold bool
+	// Version is that of this program.
+	Version string
 }
 
 // Begin turns the data directory into the only member of a new cluster that starts from the old
@@ -217,7 +217,7 @@ func (o *OldState) write(dir, clusterSecret string, next NewCluster, first, nowM
 	}
 	o.machine.Begin(fsm.Beginning{
 		ClusterID: clusterIDOf(clusterSecret), Member: fsm.Member{NodeID: node.ID, InstanceID: instanceID},
-		First: first, ClockMs: nowMs, FromBackup: o.Source == nil, Hold: next.Hold,
+		First: first, ClockMs: nowMs, FromBackup: o.Source == nil, Version: next.Version, LeaseToken: newID(),
 	})
 	members := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(node.ID), Address: raftAddress(node.ID, node.Addr)}}}
 	_, encoding := raft.NewInmemTransport("")

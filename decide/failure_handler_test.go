@@ -393,7 +393,7 @@ func TestFailureHandler_HeldAfterRecovery(t *testing.T) {
 	s.addFailed(video("created"))
 	s.createAll(math.MaxInt)
 	s.addFailed(video("due"))
-	s.log.machine.Begin(fsm.Beginning{ClusterID: "new", Member: fsm.Member{NodeID: "n1", InstanceID: "i"}, First: 1000, ClockMs: s.log.stamp, Hold: true})
+	s.log.machine.Begin(fsm.Beginning{ClusterID: "new", Member: fsm.Member{NodeID: "n1", InstanceID: "i"}, First: 1000, ClockMs: s.log.stamp})
 	s.log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1"}})
 	for _, id := range []string{"created", "due"} {
 		s.equal("the keys", s.get(s.failureJob(id)).LimitKeys, []string{rules.HoldKey})

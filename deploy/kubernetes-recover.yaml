@@ -31,13 +31,11 @@ spec:
       args:
         - recover
         - --yes
-        # No job runs until you lift this: holdfast limit resume holdfast:hold
-        - --hold
         - --data-dir=/data/node
         - --peers=holdfast-0=holdfast-0.holdfast:7400
         # Remove this line to recover from the data on the volume instead.
         - --from-backup=/backup
-        # To list missing large values, add the nodes' value store, and give this pod its credentials.
+        # To restore and check large values, add the nodes' value store, and give this pod its credentials.
         # - --value-store=s3://acme-holdfast/values?region=eu-west-1
       securityContext:
         allowPrivilegeEscalation: false

@@ -53,7 +53,7 @@ func (s *Snapshot) WriteBackup(w io.Writer, readsFormat uint32) error {
 		})
 		empty(frameGrant, state.grants.Len())
 		empty(frameSession, state.sessions.Len())
-		parts := bufio.NewWriterSize(wrappedWriter{f}, wrappedPartBytes)
+		parts := bufio.NewWriterSize(partWriter{f, frameAnswer}, wrappedPartBytes)
 		if err := s.Write(parts); err != nil {
 			return err
 		}
@@ -68,13 +68,16 @@ func (s *Snapshot) WriteBackup(w io.Writer, readsFormat uint32) error {
 	})
 }
 
-// wrappedWriter writes bytes as the payloads of answer frames.
-type wrappedWriter struct{ frames *frameWriter }
+// partWriter writes bytes as the payloads of frames of one type.
+type partWriter struct {
+	frames *frameWriter
+	frame  byte
+}
 
-func (w wrappedWriter) Write(p []byte) (n int, err error) {
+func (w partWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		part := p[n:min(len(p), n+wrappedPartBytes)]
-		if !w.frames.writeRaw(frameAnswer, part) {
+		if !w.frames.writeRaw(w.frame, part) {
 			return n, w.frames.err
 		}
 		n += len(part)

@@ -100,6 +100,7 @@ func TestAPrunedLeaseKeepsItsSlotUntilItsEnd(t *testing.T) {
 
 	recovered.m.Begin(Beginning{ClusterID: "c2", Member: Member{NodeID: "n1"}, First: 1000, ClockMs: r.stamp})
 	recovered.takeover(2)
+	recovered.liftHold()
 	want(t, "in a recovered cluster, which has no leases", recovered.granted(1), "b")
 }
 

@@ -5,6 +5,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// recoveryAuthor is the name under which a recovery holds the jobs and the locks.
+const recoveryAuthor = "holdfast recover"
+
 // Beginning describes a new cluster that is seeded with an old cluster's state, for disaster
 // recovery.
 type Beginning struct {
@@ -16,26 +19,26 @@ type Beginning struct {
 	ClockMs uint64
 	// FromBackup deletes all tokens, because some may have been revoked since the backup.
 	FromBackup bool
-	// Hold keeps all processes from being dispatched until an operator releases them.
-	Hold bool
+	// Version is the Holdfast version that raises the format.
+	Version string
+	// LeaseToken is that of the leases which keep the held locks taken.
+	LeaseToken string
 }
 
-// Begin turns the state into the initial state of a new cluster, at index 1 of term 1. It drops all
-// leases and client sessions, because they belong to the old cluster.
+// Begin turns the state into the initial state of a new cluster, at index 1 of term 1. It drops the
+// leases and client sessions of the old cluster, holds all jobs, and delays all locks.
 func (m *Machine) Begin(b Beginning) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
+	(&RaiseFormat{Format: NewestFormat, Version: b.Version}).apply(s, Command{})
 	s.Index, s.Term, s.TakeoverTerm, s.Proposer = 1, 1, 0, ""
 	s.ClusterID, s.ClockMs = b.ClusterID, min(s.ClockMs, b.ClockMs)
 	s.Revision, s.Fencing = b.First, b.First
-	if b.Hold {
-		s.holdAll()
-	}
+	s.LocksFromMs = s.LeaseTimeMs + lockDelayMs
+	s.holdAll()
 	s.takeovers, s.Word, s.GivenUp = nil, 0, 0
-	if s.Format >= 2 {
-		s.remember(b.First) // see restoredFromMs
-	}
+	s.remember(b.First) // see restoredFromMs
 	s.members = newOrderedMap[string, member]()
 	s.recordMember(b.Member)
 	s.sessions = newSessions()
@@ -46,13 +49,18 @@ func (m *Machine) Begin(b Beginning) {
 			s.tokens.remove(t.ID)
 		}
 	}
+	for _, upload := range s.values.uploads.Items() { // the store may lack its object
+		expired := *upload
+		expired.Secret, expired.By = "", ""
+		s.values.replace(upload, &expired)
+	}
 	for _, lease := range s.lines.prunedLeases.Items() {
 		s.dropLease(lease)
 	}
 	for _, old := range s.processes.Values() {
 		if old.lease != nil {
 			p := *old
-			s.clearLease(&p)
+			s.recoverLease(&p, b.LeaseToken)
 			s.put(old, &p)
 		}
 	}
@@ -63,15 +71,12 @@ func (m *Machine) Begin(b Beginning) {
 // holdAll pauses [rules.HoldKey], and gives that key to every process that can still run. Failed ones
 // are included, because a bulk operation in the state may be about to continue them.
 func (s *state) holdAll() {
-	if s.Format < 2 { // format 1 has no pauses
-		s.Format, s.FormatVersion = 2, "0.2.0"
-	}
 	row := s.lines.row(registry.LimitTarget{Key: rules.HoldKey})
 	row.PauseEndMs = 0
-	row.Paused = &registry.Pause{By: registry.Author{Name: "holdfast recover"}, AtMs: s.ClockMs, Reason: "jobs may have run in the lost cluster"}
+	row.Paused = &registry.Pause{By: registry.Author{Name: recoveryAuthor}, AtMs: s.ClockMs, Reason: "jobs may have run in the lost cluster"}
 	s.lines.limits.Set(row) // even if the table is full
 	for _, old := range s.processes.Values() {
-		if old.succeeded() {
+		if old.succeeded() || old.lock {
 			continue
 		}
 		p := new(*old)

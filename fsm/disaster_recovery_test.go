@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // TestANewClusterBeginsWithAnOldState: the rows stay, and whatever belonged to the
@@ -17,10 +20,10 @@ func TestANewClusterBeginsWithAnOldState(t *testing.T) {
 		t.Fatal("the old state has no lease or no session to lose")
 	}
 	first := p.Fencing + p.Revision + 1000
-	r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: first, ClockMs: p.ClockMs - 5})
+	r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: first, ClockMs: p.ClockMs - 5, Version: "1.2.3"})
 	want(t, "position", r.m.state.Position, Position{
 		Index: 1, Term: 1, Revision: first, Fencing: first, ClockMs: p.ClockMs - 5, LeaseTimeMs: p.LeaseTimeMs, ClusterID: "new",
-		Format: p.Format, FormatVersion: p.FormatVersion,
+		Format: NewestFormat, FormatVersion: "1.2.3", LocksFromMs: p.LeaseTimeMs + lockDelayMs, Word: r.position().Word,
 	})
 	r.m.Read(func(v View) {
 		after = v.Counts()
@@ -72,3 +75,5 @@ func TestOnlyAJobWithNewKeysLooksForALostRun(t *testing.T) {
 		})
 	}
 }
+
+func (r *rig) liftHold() { r.must(&PauseLimit{Target: registry.LimitTarget{Key: rules.HoldKey}}) }

@@ -28,7 +28,7 @@
 //   - Applying entries: machine.go, apply.go, command.go, error_messages.go
 //   - The state and its size in memory: state.go, btree.go, memory_estimate.go
 //   - Encoding and storage formats: log_entry_codec.go, msgpack*.go, format.go
-//   - Snapshots and backups: snapshot*.go, backup.go
+//   - Snapshots and backups: snapshot*.go, backup*.go
 //   - Takeovers, members and the clock: cluster_commands.go, standby.go, leader_history.go,
 //     skip_time.go
 //   - Recovery from data loss: accept_data_loss.go, disaster_recovery.go
@@ -40,7 +40,7 @@
 //
 //   - Processes, and the check of a write's fence: process.go, process_row.go, process_update.go
 //   - Leases and fencing tokens: lease.go, lease_holders.go, pruned_lease.go
-//   - Locks: lock.go, lock_bound.go, lock_query.go, temporary_lock.go
+//   - Locks: lock.go, lock_bound.go, lock_query.go, lock_recovery.go, temporary_lock.go
 //   - Event logs and wakes: process_event*.go
 //   - Handle grants: handle_grant.go
 //   - Queries and statistics: process_filter.go, search.go, pagination.go, needs_attention.go,

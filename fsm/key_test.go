@@ -77,6 +77,7 @@ func TestARecoveredClusterPassesOnTheKeysOfItsLeases(t *testing.T) {
 	r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n1", "i1"}, First: 1 << 40, ClockMs: r.stamp})
 	r.index = 1
 	r.takeover(2)
+	r.liftHold()
 	want(t, "grants in the new cluster", r.granted(9), "after-finished after-pruned")
 }
 

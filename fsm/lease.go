@@ -30,6 +30,8 @@ type lease struct {
 	SettledRun uint64 `codec:"11,omitempty,format=4"`
 	// Bound is how many holders its name may have, or 0 if the claim has set no bound.
 	Bound uint32 `codec:"12,omitempty,format=8"`
+	// TTLMs is that of the last grant or renewal, for a disaster recovery.
+	TTLMs uint64 `codec:"13,omitempty,format=8"`
 }
 
 // ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is
@@ -189,6 +191,7 @@ func (s *state) extended(p *process, ttlMs uint64) *process {
 	next, extended := *p, *p.lease
 	extended.EndMs = addClamped(s.LeaseTimeMs, ttlMs, 0)
 	extended.Over = ttlMs == 0
+	extended.TTLMs = s.ttlToStore(ttlMs)
 	if s.passedProbation(p) {
 		extended.LostBefore = suspectAfter - 1 // another loss makes it a suspect again
 	}
@@ -215,6 +218,7 @@ func (s *state) grantLease(p *process, c Command, owner registry.LeaseOwnerIdent
 	p.lease = &lease{
 		Owner: owner, Token: token, ClaimedAtMs: s.ClockMs, Caller: c.Caller.name(),
 		BeganMs: s.LeaseTimeMs, EndMs: addClamped(s.LeaseTimeMs, ttlMs, 0), Over: ttlMs == 0, Keys: p.limitKeys(),
+		TTLMs: s.ttlToStore(ttlMs),
 	}
 }
 

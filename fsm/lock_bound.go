@@ -102,8 +102,11 @@ func (v View) BoundsAt(name string, stampMs uint64) map[string]uint32 {
 }
 
 // withinBound calls grant unless a lease of p with this bound would give its name too many holders. The
-// result is then Busy, with the lease of another holder.
+// result is then Busy, with the lease of another holder. After a recovery, any name may have an unknown holder.
 func (s *state) withinBound(p *process, c Command, bound uint32, grant func() Result) Result {
+	if s.lockDelayLeftMs() > 0 && (bound > 0 || p.listedAsLock()) {
+		return Result{Lease: View{state: s}.LockDelay(p.id), Busy: true}
+	}
 	if s.Format < LockFormat || bound == 0 && !p.lock {
 		return grant()
 	}

@@ -345,7 +345,8 @@ func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.Wor
 // leader may then tick less often, because one entry can advance the clock by any amount but lease
 // time by at most two seconds.
 func (v View) NeedsClockOnly() bool {
-	return v.state.queue.timers.Len() == 0 && v.state.lines.dueMs() == never && v.state.sessions.rows.Len() == 0 && v.state.locks.deletions.Len() == 0
+	s := v.state
+	return s.queue.timers.Len() == 0 && s.lines.dueMs() == never && s.sessions.rows.Len() == 0 && s.locks.deletions.Len() == 0 && s.lockDelayLeftMs() == 0
 }
 
 // NeedsTime reports whether the leader must write an entry even if no client does, and in how many
@@ -364,6 +365,9 @@ func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	}
 	if next, ok := s.locks.deletions.Min(); ok {
 		dueMs = min(dueMs, next.ms-min(next.ms, s.LeaseTimeMs))
+	}
+	if leftMs := s.lockDelayLeftMs(); leftMs > 0 {
+		dueMs = min(dueMs, leftMs)
 	}
 	if next, ok := s.queue.clockTimers.Min(); ok {
 		dueMs = min(dueMs, next.ms-min(next.ms, s.ClockMs))

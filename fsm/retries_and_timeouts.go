@@ -118,6 +118,10 @@ func (p *process) wake() {
 
 // runOut expires the lease, which fails the attempt.
 func (s *state) runOut(p *process) {
+	if p.lease.Caller == recoveryAuthor && s.LocksFromMs > 0 { // no attempt ran under a recovered lease
+		s.endLease(p, nil)
+		return
+	}
 	code := registry.FailureLeaseExpired
 	if s.tooLong(p) {
 		code = registry.FailureAttemptTimeout

@@ -33,7 +33,8 @@ import (
 //	      and name, then the large values by ID, then the archive and its backlog by
 //	      position, then the reliances by holder, then the budgets by ID, the permits by
 //	      process, path and ticket, the queues to review, the outboxes by name and the IDs of
-//	      signals by process, then the revocations by person, last the end frame
+//	      signals by process, then the revocations by person, then the objects that a
+//	      backup includes by ID, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -80,7 +81,10 @@ const (
 	frameOutbox      byte = 32
 	frameSignalID    byte = 33
 	frameRevocation  byte = 34
-	frameEnd         byte = 255
+	// frameObject and frameObjectPart occur only in a backup.
+	frameObject     byte = 35
+	frameObjectPart byte = 36
+	frameEnd        byte = 255
 )
 
 const (
@@ -132,6 +136,9 @@ type Snapshot struct {
 	frozen *frozen
 	// written is how many processes Write has written.
 	written atomic.Uint64
+	// openValue is nil unless the large values are included, and lacking has those that could not be.
+	openValue ValueOpener
+	lacking   []Value
 }
 
 // Index returns the log index at which the state was frozen.
@@ -179,6 +186,9 @@ func (s *Snapshot) Hash() (string, error) {
 func (s *Snapshot) writeFrames(w *bufio.Writer) error {
 	f := &frameWriter{w: w}
 	s.frozen.write(f, &s.written)
+	if s.openValue != nil {
+		s.writeValues(f)
+	}
 	f.end()
 	if f.err != nil {
 		return f.err

@@ -51,8 +51,10 @@ type Summary struct {
 	Members                             []Member
 	Takeovers                           []TakeoverRow
 	Processes, Events, Grants, Sessions uint64
-	// Values counts the large values of the processes, which the snapshot only refers to.
+	// Values counts the large values of the processes.
 	Values, ValueBytes uint64
+	// IncludedValues counts those whose bytes a backup has.
+	IncludedValues uint64
 }
 
 // History returns the history of the state that the snapshot has.
@@ -60,8 +62,15 @@ func (s *Summary) History() History { return History{Takeovers: s.Takeovers, Rev
 
 // SummarizeSnapshot verifies a snapshot as VerifySnapshot does, and returns its summary.
 func SummarizeSnapshot(r io.Reader) (Summary, error) {
+	return ReadValues(r, func(Value, []byte) error { return nil })
+}
+
+// ReadValues is like [SummarizeSnapshot], and passes each large value that a backup includes to receive,
+// which must not keep the bytes.
+func ReadValues(r io.Reader, receive func(Value, []byte) error) (Summary, error) {
 	var f frameReader
 	var sum Summary
+	objects := objectReader{summary: &sum, receive: receive}
 	err := f.readAll(r, func(frame byte, payload []byte) error {
 		switch frame {
 		case framePosition:
@@ -86,6 +95,10 @@ func SummarizeSnapshot(r io.Reader) (Summary, error) {
 				sum.Values, sum.ValueBytes = sum.Values+1, sum.ValueBytes+row.Size
 			}
 			return err
+		case frameObject:
+			return objects.begin(payload)
+		case frameObjectPart:
+			return objects.add(payload)
 		case frameTakeover:
 			var row TakeoverRow
 			err := decodeMsgpack(payload, &row)

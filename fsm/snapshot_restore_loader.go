@@ -44,7 +44,7 @@ type stateLoader struct {
 	opened tree[opening]
 }
 
-// loaders has a function for every frame type except the end frame.
+// loaders has a function for every frame type of the state.
 var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	framePosition: (*stateLoader).loadPosition,
 	frameMember:   decoded((*stateLoader).loadMember),
@@ -101,6 +101,9 @@ func decoded[Row any](load func(*stateLoader, *Row) error) func(*stateLoader, []
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
+	if frame == frameObject || frame == frameObjectPart {
+		return nil // no part of the state
+	}
 	load, ok := loaders[frame]
 	if !ok {
 		return unknownFrame(frame)

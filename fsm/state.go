@@ -35,6 +35,8 @@ type Position struct {
 	LastBulk uint64 `codec:"14,omitempty,format=2"`
 	// LastTicket is the last ticket that a step was given.
 	LastTicket uint64 `codec:"15,omitempty,format=4"`
+	// LocksFromMs is the lease time before which a recovered cluster grants no lock.
+	LocksFromMs uint64 `codec:"16,omitempty,format=8"`
 	// Word is the history ID of the last takeover. It is stored in [History].
 	Word uint64 `codec:"-"`
 }

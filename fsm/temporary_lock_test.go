@@ -49,8 +49,8 @@ func (r *rig) wantDeletedAfter(id string, ms uint64) {
 }
 
 func TestTemporaryLock_StaysForTenSeconds(t *testing.T) {
-	restore := func(r *rig, hold bool) {
-		r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: 1 << 40, ClockMs: r.position().ClockMs, Hold: hold})
+	restore := func(r *rig) {
+		r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: 1 << 40, ClockMs: r.position().ClockMs})
 		r.takeover(2)
 	}
 	// The lease has 5 s left when free is called.
@@ -68,11 +68,14 @@ func TestTemporaryLock_StaysForTenSeconds(t *testing.T) {
 			r.passLeaseTime(8000)
 			r.must(release("l", "a"))
 		}, 7000},
-		"a restore":             {func(r *rig) { restore(r, false) }, 10_000},
-		"a restore with a hold": {func(r *rig) { restore(r, true) }, 10_000},
+		"a restore": {func(r *rig) {
+			restore(r)
+			r.passLeaseTime(lockDelayMs)
+		}, 10_000},
 		"a restore after the expiry": {func(r *rig) {
 			r.passLeaseTime(8000)
-			restore(r, false)
+			restore(r)
+			r.m.state.LocksFromMs = 0 // or the leader would still need time after the deletion
 		}, 7000},
 		"a long election": {func(r *rig) {
 			r.must(release("l", "a"))
@@ -89,6 +92,7 @@ func TestTemporaryLock_StaysForTenSeconds(t *testing.T) {
 			test.free(r)
 			r.replica().wantDeletedAfter("l", test.leftMs)
 			r.wantDeletedAfter("l", test.leftMs)
+			r.passLeaseTime(lockDelayMs)
 			r.must(temporaryLock("l"))
 			if next := r.must(claim("l", 1000, "b")).Lease.FencingToken; next <= first {
 				t.Errorf("the fencing token %d follows %d", next, first)

@@ -48,7 +48,8 @@ type Admin interface {
 	// SaveBackup streams a backup of the called node's current state to receive, chunk by chunk,
 	// without blocking writes. An error from receive aborts the backup.
 	//
-	// Errors: NotLeader, NoLeader, Overloaded.
+	// Errors: NotLeader, NoLeader, Overloaded, and Corrupt after the last chunk of a backup that is
+	// intact, but lacks large values that it should include.
 	SaveBackup(ctx context.Context, receive func(BackupPart) error) error
 }
 

@@ -103,6 +103,7 @@ func TestChildKeysSurviveARestore(t *testing.T) {
 	noError(t, errors.Join(n.Stop(), os.RemoveAll(n.DataDir)))
 	command("recover", "--data-dir", n.DataDir, "--peers", n.ID+"="+n.Addr, "--from-backup", backup, "--yes")
 	c, _ = start()
+	command("limit", "resume", "holdfast:hold", "--addrs", n.Addr)
 	if after := keysOfOrder(c); len(before) != 2 || before[0] == before[1] || !slices.Equal(before, after) {
 		t.Errorf("the keys were %q, and after the restore %q", before, after)
 	}

@@ -41,53 +41,39 @@ const (
 	emailsWithSameKey = `SELECT key FROM emails GROUP BY key HAVING count(DISTINCT cluster) > 1`
 )
 
-// TestDisasterDrill loses all three nodes under load. It then restores the backup twice, each time
-// with its own copy of the application's database: without a hold, and as
-// docs/operations/backup-and-restore.md describes. Run it with -v to see the counts.
+// TestDisasterDrill loses all three nodes under load, restores the backup, and checks the effects in the
+// application's database, as docs/operations/backup-and-restore.md describes them. Run it with -v to see the counts.
 func TestDisasterDrill(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	d := newDisaster(t)
 	d.loseCluster(t)
 
-	t.Run("without_hold", func(t *testing.T) {
-		s, db := d.restore(t)
-		backfilled := d.awaitBackfill(s, db)
-		d.finishAndCheck(s, db)
+	s, db := d.restore(t)
+	for _, id := range d.awaitBackfill(s, db) {
+		s.runArgs([]string{"job", "cancel", id, "--force"})
+	}
+	if started := queryRows(t, db, `SELECT token FROM tokens WHERE cluster = 'restored'`); len(started) > 0 {
+		t.Errorf("%d attempts started during the hold", len(started))
+	}
+	s.run("limit resume holdfast:hold")
+	d.finishAndCheck(s, db)
 
-		want := queryRows(t, db, `SELECT root FROM charges WHERE cluster = 'lost' ORDER BY root`)
-		want = slices.DeleteFunc(want, func(root string) bool { return !slices.Contains(backfilled, root) })
-		if got := queryRows(t, db, repeatedCharges); len(got) == 0 || !slices.Equal(got, want) {
-			t.Errorf("the charges of %q were repeated, want those of the backfilled runs: %q", got, want)
-		}
-	})
-	t.Run("with_hold", func(t *testing.T) {
-		s, db := d.restore(t, "--hold")
-		for _, id := range d.awaitBackfill(s, db) {
-			s.runArgs([]string{"job", "cancel", id, "--force"})
-		}
-		if started := queryRows(t, db, `SELECT token FROM tokens WHERE cluster = 'restored'`); len(started) > 0 {
-			t.Errorf("%d attempts started during the hold", len(started))
-		}
-		s.run("limit resume holdfast:hold")
-		d.finishAndCheck(s, db)
-
-		if roots := queryRows(t, db, repeatedCharges); len(roots) > 0 {
-			t.Errorf("the charges of %q were repeated", roots)
-		}
-		if roots := queryRows(t, db, emailsWithNewKey); len(roots) > 0 {
-			t.Errorf("the emails of %q were repeated with new idempotency keys", roots)
-		}
-	})
+	if roots := queryRows(t, db, repeatedCharges); len(roots) > 0 {
+		t.Errorf("the charges of %q were repeated", roots)
+	}
+	if roots := queryRows(t, db, emailsWithNewKey); len(roots) > 0 {
+		t.Errorf("the emails of %q were repeated with new idempotency keys", roots)
+	}
 }
 
 // A disaster has what survives the loss of a cluster.
 type disaster struct {
 	workerBinary string
 	postgres     *pgtest.Server
-	// database is the name of the application's database.
-	database string
-	backup   struct {
+	// url is that of the application's database.
+	url    string
+	backup struct {
 		File    string `json:"file"`
 		ClockMs int64  `json:"clock_ms"`
 	}
@@ -109,10 +95,8 @@ func (d *disaster) loseCluster(t *testing.T) {
 	noError(t, err)
 	t.Cleanup(func() { cluster.Close() })
 	noError(t, cluster.Start())
-	url := d.postgres.Database("")
-	db := d.postgres.Open(url)
-	defer db.Close() // PostgreSQL copies only a database without connections
-	d.database = queryRows(t, db, `SELECT current_database()::text`)[0]
+	d.url = d.postgres.Database("")
+	db := d.postgres.Open(d.url)
 	_, err = db.Exec(drillTables)
 	noError(t, err)
 	noError(t, worksql.CreateTables(t.Context(), db))
@@ -121,7 +105,7 @@ func (d *disaster) loseCluster(t *testing.T) {
 
 	operator := commandLine{t, []string{"HOLDFAST_ADDRS=" + strings.Join(cluster.Addrs(), ",")}}
 	operator.must("schedule", "set", "billing", "--kind", "billing", "--cron", "@every 1s", "--missed", "10000")
-	killWorker := d.startWorker(t, "lost", url, cluster.Addrs())
+	killWorker := d.startWorker(t, "lost", cluster.Addrs())
 	defer killWorker()
 	c, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience))
 	noError(t, err)
@@ -191,8 +175,8 @@ func (d *disaster) submitOrders(t *testing.T, c *client.Client) (stop func()) {
 	}
 }
 
-func (d *disaster) startWorker(t *testing.T, cluster, url string, addrs []string) (kill func()) {
-	command := exec.Command(d.workerBinary, append([]string{cluster, url}, addrs...)...)
+func (d *disaster) startWorker(t *testing.T, cluster string, addrs []string) (kill func()) {
+	command := exec.Command(d.workerBinary, append([]string{cluster, d.url}, addrs...)...)
 	command.Stderr = t.Output()
 	noError(t, localcluster.Spawn(command))
 	return func() {
@@ -209,15 +193,12 @@ func awaitCharge(t *testing.T, db *sql.DB, condition string, args ...any) {
 	})
 }
 
-// restore starts a new node from the backup, and a worker on a copy of the database.
-func (d *disaster) restore(t *testing.T, flags ...string) (*restoreSite, *sql.DB) {
-	url := d.postgres.Database("TEMPLATE " + d.database)
+// restore starts a new node from the backup, and a worker.
+func (d *disaster) restore(t *testing.T) (*restoreSite, *sql.DB) {
 	s := newRestoreSite(t)
-	peers := s.node.ID + "=" + s.node.Addr
-	s.runArgs(append([]string{"recover", "--data-dir", s.node.DataDir, "--peers", peers, "--from-backup", d.backup.File, "--yes"}, flags...))
-	s.start()
-	t.Cleanup(d.startWorker(t, "restored", url, s.cluster.Addrs()))
-	return s, d.postgres.Open(url)
+	s.recover("--from-backup " + d.backup.File)
+	t.Cleanup(d.startWorker(t, "restored", s.cluster.Addrs()))
+	return s, d.postgres.Open(d.url)
 }
 
 // awaitBackfill returns the billing runs that had effects in the lost cluster, but are not in the

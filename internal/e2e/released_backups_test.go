@@ -7,41 +7,31 @@ import (
 	"io/fs"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 )
 
-// restoreBackup serves a backup on a new node, and waits for the newest format.
-func restoreBackup(t *testing.T, flags string) *restoreSite {
+// restoreBackup serves a backup on a new node.
+func restoreBackup(t *testing.T, backup string) *restoreSite {
 	t.Helper()
 	s := newRestoreSite(t)
-	s.recover(flags)
-	awaitFormat(t, s.cluster, fsm.NewestFormat)
+	s.recover("--from-backup " + backup)
 	return s
 }
 
-// The new cluster has no leases, and its fencing tokens exceed those of the old one.
+// The new cluster holds all jobs, has no leases of them, and its fencing tokens exceed those of the old one.
 func TestStoredData_BackupsBeginANewCluster(t *testing.T) {
 	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
-		s := restoreBackup(t, "--from-backup "+extractFile(t, files, backupFile))
-		if held, err := claimOne(t.Context(), s.client, "held"); err != nil || held.Lease.FencingToken <= known.Lease.FencingToken {
-			t.Errorf("%+v, %v", held, err)
-		}
-	})
-}
-
-func TestStoredData_BackupsAreRestoredWithAHold(t *testing.T) {
-	eachRelease(t, func(t *testing.T, files fs.FS, _ told) {
-		s := restoreBackup(t, "--hold --from-backup "+extractFile(t, files, backupFile))
+		s := restoreBackup(t, extractFile(t, files, backupFile))
 		_, err := s.client.RegisterProcess(t.Context(), note("new"))
 		s.must(err)
 		s.dispatches()
 		s.run("job release --held new")
 		s.dispatches("new")
 		s.run("limit resume " + rules.HoldKey)
-		_, err = claimOne(t.Context(), s.client, "held")
-		s.must(err)
+		if held, err := claimOne(t.Context(), s.client, "held"); err != nil || held.Lease.FencingToken <= known.Lease.FencingToken {
+			t.Errorf("%+v, %v", held, err)
+		}
 	})
 }
 
@@ -63,7 +53,7 @@ func TestStoredData_WrappedAndPlainBackups(t *testing.T) {
 					t.Errorf("the backup has %+v, and the release reported %+v", got, want)
 				}
 
-				s := restoreBackup(t, "--from-backup "+backup)
+				s := restoreBackup(t, backup)
 				if result := awaitResult[string](t, s.client, "finished-child"); result != "early" {
 					t.Errorf("the restored job has the result %q", result)
 				}

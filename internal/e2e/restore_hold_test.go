@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -90,11 +91,6 @@ func (s *restoreSite) recover(flags string, texts ...string) {
 	s.Helper()
 	s.run(fmt.Sprintf("recover --data-dir %s --peers %s=%s --yes %s", s.node.DataDir, s.node.ID, s.node.Addr, flags), texts...)
 	s.start()
-}
-
-func (s *restoreSite) recoverWithHold(flags string, texts ...string) {
-	s.Helper()
-	s.recover("--hold "+flags, texts...)
 }
 
 func (s *restoreSite) submit(kind, id string, opts ...work.Option) {
@@ -185,7 +181,7 @@ func TestRestore_RepeatsNoEffect(t *testing.T) {
 	lost := b.fees(s)
 	s.must(s.node.Kill(), os.RemoveAll(s.node.DataDir))
 
-	s.recoverWithHold("--from-backup "+backup, "paid", "BACKFILLED SINCE", "All jobs are held")
+	s.recover("--from-backup "+backup, "paid", "BACKFILLED SINCE", "All jobs are held")
 	b.serve(s)
 	s.run("cluster status", "warning: all jobs are held")
 	last := lost[len(lost)-1]
@@ -240,7 +236,7 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 		s.must(err)
 	}
 	s.must(s.node.Kill())
-	s.recoverWithHold("", "3 unfinished jobs", "Externally owned processes are not listed: 1.")
+	s.recover("", "3 unfinished jobs", "Externally owned processes are not listed: 1.")
 
 	s.submit("report", "new")
 	_, err := s.client.Batch(t.Context(), []registry.Operation{operation.RegisterProcess{Registration: note("in a batch")}})
@@ -261,6 +257,21 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 	s.dispatches("new", "in a batch", "failed", "after")
 }
 
+func TestRecover_ListsRunningAndRecentJobsFirst(t *testing.T) {
+	t.Parallel()
+	s := startRestoreSite(t)
+	s.submit("mail", "running")
+	s.dispatches("running")
+	s.run("job submit mail null --id old")
+	s.run("job submit report null --id recent")
+	s.must(s.node.Kill())
+	output := commandLine{T: t}.must("recover", "--data-dir", s.node.DataDir, "--peers", s.node.ID+"="+s.node.Addr, "--yes", "--output", "text")
+	const want = `KIND +UNFINISHED +RUNNING\nmail +2 +1\nreport +1 +0\n\nJOB .*\nrunning +mail +true .*\nrecent +report +false .*\nold +mail +false `
+	if !regexp.MustCompile(want).MatchString(output) {
+		t.Errorf("the output is:\n%s", output)
+	}
+}
+
 func (s *restoreSite) restoredFromMs(id string) uint64 {
 	s.Helper()
 	status, err := s.client.CheckFence(s.Context(), id, 1)
@@ -279,7 +290,7 @@ func TestRecover_OnlyNewAndRestartedJobsLookForLostRows(t *testing.T) {
 		t.Errorf("a cluster that was never restored reports a backup at %d", ms)
 	}
 	s.must(s.node.Kill())
-	s.recoverWithHold("")
+	s.recover("")
 	if ms := s.restoredFromMs("old"); ms != 0 {
 		t.Errorf("a job of the backup reports a backup at %d", ms)
 	}
@@ -303,7 +314,7 @@ func TestRecover_HoldsASuccessor(t *testing.T) {
 		s.must(err)
 	}
 	s.must(s.node.Kill())
-	s.recoverWithHold("")
+	s.recover("")
 	s.run("job release --held " + job.ID)
 	claim := s.dispatches(job.ID)[0]
 	output := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("null")}
@@ -312,4 +323,41 @@ func TestRecover_HoldsASuccessor(t *testing.T) {
 	s.dispatches()
 	s.run("limit resume " + rules.HoldKey)
 	s.dispatches(done.Runs.Successor)
+}
+
+func TestRestore_AcceptsUploadsAlthoughAllValuesAreLost(t *testing.T) {
+	t.Parallel()
+	s := startRestoreSite(t)
+	submit := func(id string) {
+		_, err := work.Submit(t.Context(), s.client, "scan", strings.Repeat("x", registry.MaxJSONBytes), work.ID(id))
+		s.must(err)
+	}
+	s.must(s.node.Kill())
+	s.node.Use(binary, "--value-store", t.TempDir())
+	s.start()
+	submit("lost")
+	backup := filepath.Join(t.TempDir(), "state.hfs")
+	s.run("backup save --output text "+backup, "not included")
+	s.must(s.node.Kill(), os.RemoveAll(s.node.DataDir))
+	s.node.Use(binary)
+	s.recover("--output text --from-backup "+backup, "none of them in")
+	submit("new")
+}
+
+func TestRecover_AClientThatPollsForALockSeesTheDelay(t *testing.T) {
+	t.Parallel()
+	s := startRestoreSite(t)
+	_, err := s.client.RegisterProcess(t.Context(), rules.LockRegistration("free", ""))
+	s.must(err, s.node.Kill())
+	s.recover("")
+	if lease, err := s.client.GetProcessLease(t.Context(), "free"); err != nil || lease == nil || lease.Owner.OwnerID != "holdfast recover" {
+		t.Errorf("a read returns %+v, %v", lease, err)
+	}
+	if lease, err := s.client.GetProcessLease(registry.WithView(t.Context()), "free"); err != nil || lease != nil {
+		t.Errorf("a read with a view returns %+v, %v", lease, err)
+	}
+	_, err = client.Lock(t.Context(), s.client, "missing", time.Minute, client.WithMaxWait(0))
+	if busy, ok := errors.AsType[*client.BusyError](err); !ok || busy.Holder.Owner.OwnerID != "holdfast recover" {
+		t.Errorf("a call that tries once returns %v", err)
+	}
 }

@@ -49,7 +49,7 @@ func (l *locks) anyFinished() bool {
 
 // freeFor returns the process that a waiter for so many slots could claim now, or "".
 func (l *locks) freeFor(slots uint32) string {
-	if !l.admits(slots, "") {
+	if l.plan.view.LocksDelayedAt(l.plan.stampMs) || !l.admits(slots, "") {
 		return ""
 	}
 	for _, id := range l.queue.idsFor(slots) {

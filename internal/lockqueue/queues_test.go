@@ -118,6 +118,19 @@ func TestQueues(t *testing.T) {
 			t.Errorf("the lease is %+v", lease)
 		}
 	})
+	withLog(t, "waiting for the delay of a recovery writes nothing", func(t *testing.T, l *testLog) {
+		l.machine.Begin(fsm.Beginning{ClusterID: "new", Member: fsm.Member{NodeID: "n1"}, First: 1000, ClockMs: nowMs()})
+		l.commit([]fsm.Command{{Body: &fsm.Takeover{Proposer: "n1"}}}, nil)
+		for range 30 {
+			waiting := l.call(t.Context(), "waiter", func(c *Call) { c.WaitMs = 1000 })
+			l.call(t.Context(), "tries once", func(c *Call) { c.Name, c.Slots, c.WaitMs = "semaphore", 2, 0 })
+			l.wantTurns(l.Turns(math.MaxInt))
+			<-waiting
+			l.commit([]fsm.Command{{Body: &fsm.Tick{}}}, nil)
+		}
+		l.call(t.Context(), "waiter", nil)
+		l.wantTurns(l.Turns(math.MaxInt), "waiter")
+	})
 	withLog(t, "places from an earlier leader restore the order", func(t *testing.T, l *testLog) {
 		place := func(aheadMs int) func(*Call) {
 			return func(c *Call) { c.Slots, c.Place = 3, uint64(int(nowMs())+aheadMs)*placesPerMs }

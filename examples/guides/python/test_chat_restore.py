@@ -90,7 +90,7 @@ def restored(lost: Cluster, backup: str) -> Iterator[None]:
     """Runs a held node at the addresses of the lost one."""
     addr, http_addr = lost.addrs[0], lost.urls[0].removeprefix("http://")
     flags = ["--data-dir=data", f"--peers=n1={addr}"]
-    holdfast("recover", *flags, "--from-backup", backup, "--hold", "--yes")
+    holdfast("recover", *flags, "--from-backup", backup, "--yes")
     flags += ["--id=n1", f"--addr={addr}", f"--http-addr={http_addr}"]
     with subprocess.Popen(["holdfast", "serve", *flags]) as node:
         try:

@@ -167,7 +167,7 @@ Command-specific exit codes:
 	addGroup(root, "Registry", processcmd.Process(term, conn), eventcmd.Event(term, conn), leasecmd.Lease(term, conn), leasecmd.Lock(term, conn), grantcmd.Grant(term, conn),
 		eventcmd.Wake(term, conn), grantcmd.Session(term, conn), eventcmd.Changes(term, conn))
 	addGroup(root, "Cluster operations", nodecmd.Serve(term, conn, env, start, version), nodecmd.Config(term, conn, env, start, version), clustercmd.Cluster(term, conn), nodecmd.Health(term, conn, env, start, version),
-		retentioncmd.Retention(term, conn, env), retentioncmd.Archive(term, conn, env), backupcmd.Backup(term, conn, env), backupcmd.Recover(term, conn, env), backupcmd.ValueStore(term, conn, env))
+		retentioncmd.Retention(term, conn, env), retentioncmd.Archive(term, conn, env), backupcmd.Backup(term, conn, env), backupcmd.Recover(term, conn, env, version), backupcmd.ValueStore(term, conn, env))
 	addGroup(root, "Security", authcmd.Cert(term, conn), authcmd.Token(term, conn), authcmd.Person(term, conn))
 	addGroup(root, "Testing and diagnostics", trialcmd.Break(term, conn, env), trialcmd.Bench(term, conn, env), clustercmd.Debug(term, conn), backupcmd.Inspect(term, conn, env))
 	a.bindVersion(root)

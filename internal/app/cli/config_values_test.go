@@ -11,14 +11,14 @@ import (
 
 func TestConfig_ValueStoreAndStreams(t *testing.T) {
 	d := newDesk(t)
-	d.env["HOLDFAST_VALUE_GRACE"] = "72h"
+	d.env["HOLDFAST_VALUE_GRACE"] = "96h"
 	path := writeConfig(t, complete+"http-addr: 127.0.0.1:1\nvalue-store: s3://values/a?endpoint=http://127.0.0.1:1\n"+
 		"stream-origins:\n  - HTTPS://App.Example.com:443/\n  - http://localhost:3000\n  - http://[::1]\n")
 	got := served(t, d, "--config", path, "--stream-retention", "5m", "--upload-quota", "1GiB")
 	if moving := served(t, d, "--config", path, "--step-value-threshold", "8KiB"); moving.StepValueThreshold != 8<<10 || got.StepValueThreshold != 0 {
 		t.Errorf("the threshold is %d, and by default %d", moving.StepValueThreshold, got.StepValueThreshold)
 	}
-	if got.ValueStore != "s3://values/a?endpoint=http://127.0.0.1:1" || got.ValueGrace != 72*time.Hour || got.StreamRetention != 5*time.Minute || got.UploadQuota != 1<<30 ||
+	if got.ValueStore != "s3://values/a?endpoint=http://127.0.0.1:1" || got.ValueGrace != 96*time.Hour || got.StreamRetention != 5*time.Minute || got.UploadQuota != 1<<30 ||
 		!slices.Equal(got.StreamOrigins, []string{"https://app.example.com", "http://localhost:3000", "http://[::1]"}) {
 		t.Errorf("the node has %+v", got)
 	}

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -84,22 +85,35 @@ func TestJobValue_LargeValues(t *testing.T) {
 		}
 	}
 
-	// A restore from a backup and a copy of the store, which has lost one of the six values.
-	backup, values := filepath.Join(t.TempDir(), "state.hfs"), t.TempDir()
-	prints("6 large values", "backup", "save", backup, "--output", "text")
-	s.must("value-store", "copy", filepath.Join(s.cluster.Node(0).DataDir, "values"), values)
-	restore := func(flags ...string) *valueCheck {
-		return decode[recovered](t, s.must(append([]string{"recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes"}, flags...)...)).Values
+	// A restore from a backup, and from one that was saved after the store had lost the six values.
+	backups, store := t.TempDir(), filepath.Join(s.cluster.Node(0).DataDir, "values")
+	complete := filepath.Join(backups, "holdfast-20200101T000000Z.hfs")
+	prints("6 included", "backup", "save", complete, "--output", "text")
+	restore := func(backup, dataDir string) *valueCheck {
+		return decode[recovered](t, s.must("recover", "--data-dir", dataDir, "--peers", "n1="+s.cluster.Node(0).Addr, "--from-backup", backup, "--yes")).Values
 	}
-	if check := restore(); check == nil || check.Total != 6 || len(check.Missing) != 6 {
-		t.Fatalf("without the store: %+v", check)
-	} else {
-		lost := check.Missing[0]
-		s.check(os.Remove(filepath.Join(values, lost.Key)))
-		if check = restore("--value-store", values); len(check.Missing) != 1 || check.Missing[0] != lost || lost.ProcessID != "idle" {
-			t.Errorf("with the store: %+v", check)
+	objects, err := filepath.Glob(filepath.Join(store, "[0-9a-f]*", "*"))
+	s.check(err)
+	for _, object := range objects {
+		s.check(os.WriteFile(object, []byte("changed"), 0o600))
+	}
+	for _, args := range [][]string{{"backup", "save", complete}, {"backup", "save", backups, "--keep", "1"}} {
+		if got := s.run(args...); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "lacks 6 of the large values") {
+			t.Errorf("%q without the values: %+v", args, got)
 		}
 	}
+	if check := restore(complete+".incomplete", t.TempDir()); check.Total != 6 || len(check.Missing) != 6 || check.Missing[0].ProcessID != "idle" {
+		t.Errorf("the restore of that backup: %+v", check)
+	}
+
+	node := s.cluster.Node(0)
+	s.check(errors.Join(node.Kill(), os.RemoveAll(node.DataDir)))
+	if check := restore(complete, node.DataDir); check.Total != 6 || len(check.Missing) > 0 {
+		t.Errorf("the restore of the complete backup: %+v", check)
+	}
+	s.check(errors.Join(node.Start(), node.AwaitReady(t.Context())))
+	prints(lower+"\n", "job", "value", "j", "input")
+	prints(upper+"\n", "job", "value", "j", "result")
 }
 
 func TestValueStoreCopy_DirectoryToBucket(t *testing.T) {
@@ -125,9 +139,11 @@ func TestValueStoreCopy_DirectoryToBucket(t *testing.T) {
 	}
 	backup := filepath.Join(t.TempDir(), "state.hfs")
 	s.must("backup", "save", backup)
-	restored := s.must("recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes", "--value-store", bucket.Location)
-	if check := decode[recovered](t, restored).Values; check.Error == "" || len(check.Missing) > 0 {
-		t.Errorf("a recovery while the bucket is unreachable: %+v", check)
+	restore := func() outcome {
+		return s.run("recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes", "--value-store", bucket.Location)
+	}
+	if got := restore(); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "no cluster was created") {
+		t.Errorf("a restore of included values to an unreachable bucket: %+v", got)
 	}
 	bucket.SetReachable(true)
 	move()
@@ -145,5 +161,13 @@ func TestValueStoreCopy_DirectoryToBucket(t *testing.T) {
 		if got := s.must("job", "value", id, "input"); got != want+"\n" {
 			t.Errorf("the input of %s is %.100q", id, got)
 		}
+	}
+
+	if got := s.must("backup", "save", backup, "--output", "text"); !strings.Contains(got, "not included") {
+		t.Errorf("the backup of a node with a bucket: %s", got)
+	}
+	bucket.SetReachable(false)
+	if check := decode[recovered](t, restore().stdout).Values; check.Error == "" || len(check.Missing) > 0 {
+		t.Errorf("a recovery while the bucket is unreachable: %+v", check)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
 	"github.com/holdfast-registry/holdfast/internal/app/oidc"
 	"github.com/holdfast-registry/holdfast/internal/app/timeskip"
@@ -232,6 +233,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		Transport: rpc, Peers: n.peers, Timing: config.Timing, Limits: config.Limits,
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
+		BackupValues:    func(ctx context.Context) fsm.ValueOpener { return n.values.ForBackup(ctx) },
 		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: cmp.Or(config.Clock, breakKit(config.BreakKit).clock()),
 		StreamRetention: config.StreamRetention, TimeSkipping: config.TimeSkipping, AnswerAs: config.AnswerAs,
 	})

@@ -21,8 +21,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// DefaultGrace is how long an object outlives its job, so that a recent backup still has its values.
-const DefaultGrace = 24 * time.Hour
+// DefaultGrace is how long an object outlives its job, so that a recent backup still has its values. The
+// shipped schedules keep 48 hours of backups.
+const DefaultGrace = 72 * time.Hour
 
 // DefaultLocation returns the store of a node that has none configured. It accepts values only while
 // that node is the cluster's only member.
@@ -204,6 +205,17 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 		return registry.LargeValue{}, nil, err
 	}
 	return registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, object, nil
+}
+
+// ForBackup returns the source of the values that a backup includes. It is nil unless the store is in the
+// data directory, and so is lost together with the state.
+func (s *Service) ForBackup(ctx context.Context) fsm.ValueOpener {
+	if !s.private || s.node.HasPeers() {
+		return nil
+	}
+	return func(row fsm.Value) (io.ReadCloser, error) {
+		return s.open(ctx, row, registry.ValueLocation{ProcessID: row.ProcessID})
+	}
 }
 
 // open returns the verified object of a row. at is for messages.

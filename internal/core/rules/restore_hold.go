@@ -2,7 +2,7 @@ package rules
 
 import "slices"
 
-// HoldKey is the limit key of the jobs that `holdfast recover --hold` holds. The hold is a pause of this
+// HoldKey is the limit key of the jobs that `holdfast recover` holds. The hold is a pause of this
 // key, so it needs no rule of its own in the state machine, and no new storage format. Spec A31.
 const HoldKey = "holdfast:hold"
 

@@ -16,6 +16,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	largevalues "github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 )
@@ -102,6 +103,9 @@ func TestValueGrace_CoversShippedBackups(t *testing.T) {
 		grace, oldest := hours(nodes, `(?i:value.grace)\D+(\d+)h`), hours(hourlyBackups, `--keep\D+(\d+)`)
 		if grace < oldest+24*time.Hour {
 			t.Errorf("%s keeps values for %v, but backups get %v old, and older by a day of failed runs", nodes, grace, oldest)
+		}
+		if largevalues.DefaultGrace != grace {
+			t.Errorf("%s keeps values for %v, but the default is %v", nodes, grace, largevalues.DefaultGrace)
 		}
 	}
 }

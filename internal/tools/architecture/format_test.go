@@ -86,6 +86,8 @@ var reached = map[string]string{
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 Unforeseen
 		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes ShellWord MatchesLock`,
+	"only a backup uses these, and no entry": `
+		CodeCorrupt=24 CodeOf FieldValueStore="value_store"`,
 	"spec 20.1 fixes which processes are locks and slots, and the field of their rejections": `
 		HasLockMark IsJob IsPlainLock IsSlot MayBeLock ParseSlotID FieldLock="lock"`,
 	"only the index of open questions goes by these, and no command reads it": `

@@ -3,6 +3,7 @@ package backupcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -48,9 +49,10 @@ type backupReport struct {
 	Processes    uint64 `json:"processes"`
 	Events       uint64 `json:"events"`
 	Grants       uint64 `json:"grants"`
-	// LargeValues and LargeValueBytes count what is in the value store, and not in the file.
+	// LargeValues and LargeValueBytes count what the state refers to, and IncludedValues those in the file.
 	LargeValues     uint64 `json:"large_values,omitempty"`
 	LargeValueBytes uint64 `json:"large_value_bytes,omitempty"`
+	IncludedValues  uint64 `json:"included_values,omitempty"`
 	Format          uint32 `json:"format"`
 	FormatVersion   string `json:"format_version,omitempty"`
 }
@@ -59,7 +61,7 @@ func newBackupReport(file string, bytes int64, s fsm.Summary) backupReport {
 	return backupReport{
 		File: file, Bytes: bytes, ClusterID: s.ClusterID, Revision: s.Revision, FencingToken: s.Fencing, ClockMs: s.ClockMs,
 		Processes: s.Processes, Events: s.Events, Grants: s.Grants, Format: s.Format, FormatVersion: s.FormatVersion,
-		LargeValues: s.Values, LargeValueBytes: s.ValueBytes,
+		LargeValues: s.Values, LargeValueBytes: s.ValueBytes, IncludedValues: s.IncludedValues,
 	}
 }
 
@@ -73,16 +75,25 @@ func (r *backupReport) rows(t *ui.Table) {
 	t.Row("processes", ui.Number(r.Processes))
 	t.Row("events", ui.Number(r.Events))
 	t.Row("grants", ui.Number(r.Grants))
-	t.Fact("not included", r.excludedText())
+	t.Fact("large values", r.valuesText())
 }
 
-// excludedText describes the large values that the backup refers to, or returns "".
-func (r *backupReport) excludedText() string {
-	if r.LargeValues == 0 {
+// valuesText describes the large values that the backup refers to, or returns "".
+func (r *backupReport) valuesText() string {
+	switch {
+	case r.LargeValues == 0:
 		return ""
+	case r.IncludedValues == 0:
+		return fmt.Sprintf("%d (%d bytes), not included: back up the value store separately", r.LargeValues, r.LargeValueBytes)
 	}
-	return fmt.Sprintf("%s (%d bytes): back up the value store separately", ui.Count(int(r.LargeValues), "large value"), r.LargeValueBytes)
+	return fmt.Sprintf("%d (%d bytes), %d included", r.LargeValues, r.LargeValueBytes, r.IncludedValues)
 }
+
+// incompleteSuffix keeps a backup that lacks large values from replacing one that has them.
+const incompleteSuffix = ".incomplete"
+
+// errIncomplete wraps the node's error about such a backup.
+var errIncomplete = errors.New("the state was saved, and can be restored")
 
 func (g *group) backupSave() *cobra.Command {
 	var keep uint
@@ -101,8 +112,10 @@ oldest backups beyond that number are then deleted. If the cluster has started e
 place of another, the last backup of that other cluster stays until you delete it,
 or until a recovered cluster saves its backups there.
 
-A backup contains lease tokens and payloads: restrict access to it. Of inputs and results
-over 1 MiB it has only references, so back up the value store too.`,
+A backup contains lease tokens and payloads: restrict access to it. It includes the inputs and
+results over 1 MiB only if the node keeps them in its data directory. If the nodes have a
+--value-store, back that up too. A backup that should include a value, but lacks it, is
+saved as FILE.incomplete, and the exit code is 1.`,
 		Example: "  holdfast backup save /backup/holdfast.hfs\n  holdfast backup save -\n  holdfast backup save /backup --keep 24",
 		Args:    cmdline.One("file"),
 	}
@@ -110,14 +123,15 @@ over 1 MiB it has only references, so back up the value store too.`,
 	cmd.RunE = g.conn.CallsWithin(maxBackupTime, func(ctx context.Context, s remote.Server, args []string) error {
 		if args[0] == "-" {
 			summary, bytes, err := g.receiveBackup(ctx, s, g.term.Stdout)
-			if err == nil {
-				report := newBackupReport("", bytes, summary)
-				fmt.Fprintf(g.term.Stderr, "saved %s at revision %d, %d bytes\n", ui.Count(int(report.Processes), "process"), report.Revision, report.Bytes)
-				if text := report.excludedText(); text != "" {
-					fmt.Fprintln(g.term.Stderr, "not included:", text)
-				}
+			if err != nil {
+				return err
 			}
-			return err
+			report := newBackupReport("", bytes, summary)
+			fmt.Fprintf(g.term.Stderr, "saved %s at revision %d, %d bytes\n", ui.Count(int(report.Processes), "process"), report.Revision, report.Bytes)
+			if text := report.valuesText(); text != "" {
+				fmt.Fprintln(g.term.Stderr, "large values:", text)
+			}
+			return nil
 		}
 		file := args[0]
 		switch info, err := os.Stat(file); {
@@ -130,11 +144,19 @@ over 1 MiB it has only references, so back up the value store too.`,
 		}
 		var summary fsm.Summary
 		var bytes int64
-		if err := cluster.WriteFile(file, func(file io.Writer) (err error) {
+		var incomplete error
+		if err := cluster.WriteFileWithSuffix(file, func(file io.Writer) (suffix string, err error) {
 			summary, bytes, err = g.receiveBackup(ctx, s, file)
-			return err
+			if errors.Is(err, errIncomplete) {
+				incomplete = err
+				return incompleteSuffix, nil
+			}
+			return "", err
 		}); err != nil {
 			return err
+		}
+		if incomplete != nil {
+			return fmt.Errorf("%s%s: %w", file, incompleteSuffix, incomplete)
 		}
 		if keep > 0 {
 			lost, err := rotate(file, &summary, int(min(keep, maxKept)))
@@ -174,9 +196,12 @@ func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer
 		return err
 	})
 	progress.End()
-	check.CloseWithError(err)
-	if corrupt := <-checked; err == nil && corrupt != nil {
+	check.Close()
+	switch corrupt := <-checked; {
+	case err == nil && corrupt != nil:
 		err = fmt.Errorf("the received backup is corrupt, try again: %w", corrupt)
+	case registry.CodeOf(err) == registry.CodeCorrupt && corrupt == nil:
+		err = fmt.Errorf("%w, but %v", errIncomplete, err)
 	}
 	return summary, bytes, err
 }

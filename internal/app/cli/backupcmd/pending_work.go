@@ -1,8 +1,11 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -15,6 +18,7 @@ import (
 
 // pendingWork is what a recovered cluster will run, although the lost one may have run it already.
 type pendingWork struct {
+	// Held is set unless the command has only completed an interrupted recovery.
 	Held      bool              `json:"held,omitempty"`
 	Jobs      []pendingJob      `json:"unfinished_jobs,omitempty"`
 	Schedules []pendingSchedule `json:"backfilled_schedules,omitempty"`
@@ -25,8 +29,19 @@ type pendingJob struct {
 	Kind    string `json:"kind"`
 	Started bool   `json:"started"`
 	Child   bool   `json:"child"`
+	// Running means that the job had a live lease.
+	Running     bool   `json:"running"`
+	UpdatedAtMs uint64 `json:"updated_at_ms"`
 	// ExternallyOwned is set for a process that no worker runs. The text omits it.
 	ExternallyOwned bool `json:"externally_owned,omitempty"`
+}
+
+// activeAtMs orders the jobs by how likely the lost cluster is to have run them further.
+func (j pendingJob) activeAtMs() uint64 {
+	if j.Running {
+		return math.MaxUint64
+	}
+	return j.UpdatedAtMs
 }
 
 type pendingSchedule struct {
@@ -36,8 +51,8 @@ type pendingSchedule struct {
 	SinceMs uint64 `json:"since_ms"`
 }
 
-func findPendingWork(ctx context.Context, old *cluster.OldState, hold bool) (pendingWork, error) {
-	var pending pendingWork
+func findPendingWork(ctx context.Context, old *cluster.OldState) (pendingWork, error) {
+	pending := pendingWork{Held: true}
 	list := func(_ context.Context, request registry.PageRequest) (page registry.Page[registry.ProcessRecord], err error) {
 		old.Read(func(v fsm.View) { page, err = v.WithoutLocks().ListProcesses(registry.ProcessListFilter{}, request) })
 		return page, err
@@ -46,14 +61,17 @@ func findPendingWork(ctx context.Context, old *cluster.OldState, hold bool) (pen
 		if err != nil {
 			return pending, err
 		}
+		var lease *registry.ProcessLease
+		old.Read(func(v fsm.View) { lease = v.Lease(job.ID, nil) })
 		pending.Jobs = append(pending.Jobs, pendingJob{
+			Running: lease != nil && lease.ExpiresAtMs > old.ClockMs, UpdatedAtMs: job.UpdatedAtMs,
 			ID: job.ID, Kind: job.Identity.Kind, Started: job.FirstStarted != nil,
 			Child: job.Parent != nil && !job.Parent.Detached, ExternallyOwned: job.Disposition == registry.ExternallyOwned,
 		})
 	}
+	slices.SortStableFunc(pending.Jobs, func(a, b pendingJob) int { return cmp.Compare(b.activeAtMs(), a.activeAtMs()) })
 	nowMs := uint64(time.Now().UnixMilli())
 	old.Read(func(v fsm.View) {
-		pending.Held = hold || v.Holds()
 		for _, row := range v.Schedules("") {
 			if row.Paused == nil && row.NextMs > 0 && row.NextMs <= nowMs {
 				pending.Schedules = append(pending.Schedules, pendingSchedule{row.Key.Name, row.Key.Kind, row.NextMs})
@@ -69,26 +87,39 @@ func (p *pendingWork) runnable() []pendingJob {
 }
 
 func (p *pendingWork) summary() string {
-	text := fmt.Sprintf("The lost cluster may already have run %s, and the runs of %s.",
+	return fmt.Sprintf("The lost cluster may already have run %s, and the runs of %s. All jobs are held, including new ones.",
 		ui.Count(len(p.runnable()), "unfinished job"), ui.Count(len(p.Schedules), "schedule"))
-	if p.Held {
-		return text + " All jobs are held, including new ones."
+}
+
+// kindRows counts the jobs of each kind.
+func kindRows(t *ui.Table, jobs []pendingJob) {
+	unfinished, running := make(map[string]uint64), make(map[string]uint64)
+	for _, job := range jobs {
+		unfinished[job.Kind]++
+		if job.Running {
+			running[job.Kind]++
+		}
 	}
-	return text + " They will run again, even their at-most-once steps. To check them first, recover with --hold."
+	t.Row("KIND", "UNFINISHED", "RUNNING")
+	for _, kind := range slices.Sorted(maps.Keys(unfinished)) {
+		t.Row(kind, ui.Number(unfinished[kind]), ui.Number(running[kind]))
+	}
 }
 
 func (p *pendingWork) rows(t *ui.Table) {
-	jobs := p.runnable()
-	if !p.Held && len(jobs)+len(p.Schedules) == 0 {
+	if !p.Held {
 		return
 	}
+	jobs := p.runnable()
 	t.Line("")
 	t.Line(p.summary())
 	if len(jobs) > 0 {
-		t.Row("JOB", "KIND", "STARTED", "CHILD")
+		kindRows(t, jobs)
+		t.Line("")
+		t.Row("JOB", "KIND", "RUNNING", "UPDATED", "STARTED", "CHILD")
 	}
 	for _, job := range jobs[:min(len(jobs), maxShown)] {
-		t.Row(job.ID, job.Kind, fmt.Sprint(job.Started), fmt.Sprint(job.Child))
+		t.Row(job.ID, job.Kind, fmt.Sprint(job.Running), ui.Time(job.UpdatedAtMs), fmt.Sprint(job.Started), fmt.Sprint(job.Child))
 	}
 	if more := len(jobs) - maxShown; more > 0 {
 		t.Line(fmt.Sprintf("and %d more; once the node is running, list all with: holdfast job list", more))
@@ -102,7 +133,5 @@ func (p *pendingWork) rows(t *ui.Table) {
 	if omitted := len(p.Jobs) - len(jobs); omitted > 0 {
 		t.Line(fmt.Sprintf("Externally owned processes are not listed: %d. Their owners may have to complete them again.", omitted))
 	}
-	if p.Held {
-		t.Line("End the jobs that have already run with `holdfast job cancel ID --force`, a parent before its children, then lift the hold: holdfast limit resume " + rules.HoldKey)
-	}
+	t.Line("End the jobs that have already run with `holdfast job cancel ID --force`, a parent before its children, then lift the hold: holdfast limit resume " + rules.HoldKey)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/cluster"
-	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/fileowner"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
@@ -28,12 +27,13 @@ type recoverFlags struct {
 	valueStore             string
 	fencingFloor           uint64
 	resetClock, force, yes bool
-	hold                   bool
+	// version is that of this program.
+	version string
 }
 
-func Recover(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment) *cobra.Command {
+func Recover(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment, version string) *cobra.Command {
 	g := &group{term, conn, env}
-	var f recoverFlags
+	f := recoverFlags{version: version}
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR --peers ID=HOST:PORT [--from-backup FILE]",
 		Short: "Recover from quorum loss, or restore a backup (disaster recovery)",
@@ -43,40 +43,42 @@ the old nodes can still be started with their data, start them instead: that los
 
 Stop all nodes of the old cluster first. If several data directories survive, compare them
 with "holdfast inspect" and use the one with the highest last term, then last index.
-Recovery from a data directory fails if an old member responds. With TLS, that check needs
---tls-ca, and an operator's certificate or a token. Without them, the command only warns.
+Recovery from a data directory fails if the address of an old member accepts connections,
+unless a node of another cluster responds there. It cannot detect a member that is cut off.
 A backup has no addresses, so a restore cannot check for old members.
 
 The command shows what it found and asks for confirmation. Afterwards, start the node as
 usual, and add others with empty data directories using "holdfast cluster add". No lease
-survives, and every new fencing token is higher than all earlier ones.
+can be renewed, and every new fencing token is higher than all earlier ones. No lock is
+granted for 30 s, and none that was held until its TTL has passed.
 
-Jobs that ran after the last surviving write run again, even at-most-once steps. The command
-lists the unfinished jobs, and the schedules whose runs will be backfilled. With --hold, no job
-is dispatched, old or new, until "holdfast job release --held" releases it, or
+Jobs that ran after the last surviving write would run again, even at-most-once steps. So no
+job is dispatched, old or new, until "holdfast job release --held" releases it, or
 "holdfast limit resume holdfast:hold" lifts the hold. First end the jobs that have already
-run, with "holdfast job cancel --force", which starts no cleanup.
+run, with "holdfast job cancel --force", which starts no cleanup. The command lists the
+unfinished jobs, most recently active first, and the schedules whose runs will be backfilled.
 
-Large values are not part of the state. The command lists those that are missing from
---value-store, and proceeds without them: a job that needs one fails with value_lost.
+The large values that a backup includes are written to --value-store. The command lists
+any that are then missing, and proceeds without them: a job that needs one fails with
+value_lost.
 
 Nothing is deleted: the old contents move to DIR/before-1. If the command is interrupted,
 run it again. Run as root, it writes as the owner of the directory, so that the service can
 read the files.`,
 		Example: "  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400\n" +
-			"  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400 --from-backup /backup/holdfast.hfs --hold --yes",
+			"  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400 --from-backup /backup/holdfast.hfs --yes",
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.dataDir, "data-dir", "", "data `directory` of the node")
 	flags.StringVar(&f.peers, "peers", "", "this `node` and its advertised address, as id=host:port")
 	flags.StringVar(&f.backup, "from-backup", "", "restore this backup `file`, or the newest in a \"backup save --keep\" directory; the data directory must be empty")
-	flags.StringVar(&f.valueStore, "value-store", "", "`location` of the large values, to check that none is missing (default DIR/values)")
+	flags.StringVar(&f.valueStore, "value-store", "", "`location` of the large values, to restore those of a backup and check that none is missing (default DIR/values)")
 	config.FromEnv(flags, "value-store")
 	flags.Uint64Var(&f.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `token`, if a client or an external store has seen a higher one")
 	flags.BoolVar(&f.resetClock, "reset-clock", false, "use this machine's time, if the old cluster's clock was ahead")
-	flags.BoolVar(&f.hold, "hold", false, "dispatch no job until an operator releases it")
-	flags.BoolVar(&f.force, "force", false, "proceed even if another node of the old cluster is reachable")
+	flags.Bool("hold", false, "has no effect, because all jobs are always held")
+	flags.BoolVar(&f.force, "force", false, "proceed even if another node of the old cluster is or may be running")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	cmdline.Require(cmd, "data-dir", "peers")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -117,8 +119,7 @@ type recovered struct {
 	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
 	// Values is nil if the state has no large values.
 	Values *valueCheck `json:"values,omitempty"`
-	// MayBeRunning has the IDs of the old members that have responded despite --force, or whose
-	// addresses accept connections but give no status.
+	// MayBeRunning has the IDs of the old members that only --force has let pass.
 	MayBeRunning []string `json:"may_be_running,omitempty"`
 	pendingWork
 }
@@ -166,28 +167,36 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	if err != nil {
 		return err
 	}
-	check := checkValues(ctx, store, old.Values())
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
-	pending, err := findPendingWork(ctx, old, f.hold)
+	pending, err := findPendingWork(ctx, old)
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	if !f.yes {
 		text := oldStateText(old) + pending.summary() + "\n"
-		if check != nil {
-			text += "Large values: " + check.summary() + ".\n"
-		}
 		if err := g.term.Confirm(ctx, text+"Type yes to create a new cluster from this state: ", ui.NotConfirmed("not confirmed: nothing was changed")); err != nil {
 			return err
 		}
+	}
+	check := checkValues(ctx, store, old.Values())
+	if backup != "" && check != nil && (len(check.Missing) > 0 || check.Error != "") {
+		if err := restoreValues(ctx, store, backup); err != nil {
+			return fmt.Errorf("no cluster was created, because restoring the large values to %s failed: %w", store, err)
+		}
+		check = checkValues(ctx, store, old.Values())
+	}
+	if backup != "" && f.valueStore == "" {
+		if err := fileowner.AsOwner(f.dataDir, func() error { return createValueDirectories(store.String(), old) }); err != nil {
+			return refuse(err)
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("no cluster was created: %w", err)
 	}
 	var void []registry.Token
 	if f.backup != "" {
 		void = slices.DeleteFunc(old.Tokens(), func(t registry.Token) bool { return t.Role == registry.RoleSession || t.MadeWith != "" || t.Person })
 	}
-	next := cluster.NewCluster{Node: to, FencingFloor: f.fencingFloor, ResetClock: f.resetClock, Hold: f.hold}
+	next := cluster.NewCluster{Node: to, FencingFloor: f.fencingFloor, ResetClock: f.resetClock, Version: f.version}
 	var clusterID string
 	err = fileowner.AsOwner(f.dataDir, func() (err error) {
 		clusterID, kept, err = old.Begin(next, cluster.SystemClock())
@@ -205,6 +214,7 @@ func (g *group) emitRecovered(r recovered, nodeID string) error {
 		t.Fact("backup", r.Backup)
 		t.Fact("old files", r.OldFiles)
 		t.Row("next", "start "+nodeID+" as usual, then add the other nodes: holdfast cluster add")
+		t.Row("locks", "none is granted for 30s after the start, and none that was held until its TTL has passed")
 		if r.Values != nil {
 			r.Values.rows(t)
 		}
@@ -242,71 +252,4 @@ func oldStateText(old *cluster.OldState) string {
 		return text + "Writes that reached only the lost nodes are missing. The last entries may be writes that were never acknowledged.\n"
 	}
 	return text + "Writes made after the backup are missing.\n"
-}
-
-// valueCheck compares the large values of a recovered state with a value store.
-type valueCheck struct {
-	Store string `json:"store"`
-	Total int    `json:"total"`
-	// Missing includes objects of the wrong size.
-	Missing []missingValue `json:"missing,omitempty"`
-	// Error is why the store could not be listed. That must not hold up a recovery.
-	Error string `json:"error,omitempty"`
-}
-
-type missingValue struct {
-	ProcessID string `json:"process_id"`
-	Key       string `json:"key"`
-	Size      uint64 `json:"size"`
-}
-
-// checkValues returns nil, without using the store, if there are no values.
-func checkValues(ctx context.Context, store valuestore.Store, values []fsm.Value) *valueCheck {
-	if len(values) == 0 {
-		return nil
-	}
-	check := &valueCheck{Store: store.String(), Total: len(values)}
-	sizes, err := objectSizes(ctx, store)
-	if err != nil {
-		check.Error = err.Error()
-		return check
-	}
-	for _, value := range values {
-		if sizes[value.Key()] != int64(value.Size) {
-			check.Missing = append(check.Missing, missingValue{value.ProcessID, value.Key(), value.Size})
-		}
-	}
-	return check
-}
-
-func (c *valueCheck) summary() string {
-	switch len(c.Missing) {
-	case 0:
-		if c.Error != "" {
-			return fmt.Sprintf("%d, which could not be checked: %s", c.Total, ui.OneLine(c.Error))
-		}
-		return fmt.Sprintf("%d, all in %s", c.Total, c.Store)
-	case c.Total:
-		return fmt.Sprintf("%d, none of them in %s; if they are elsewhere, start the node with that --value-store", c.Total, c.Store)
-	}
-	return fmt.Sprintf("%d, with %d missing from %s", c.Total, len(c.Missing), c.Store)
-}
-
-// maxShown keeps the rest of the text output in sight.
-const maxShown = 100
-
-func (c *valueCheck) rows(t *ui.Table) {
-	t.Row("large values", c.summary())
-	if len(c.Missing) == 0 {
-		return
-	}
-	t.Line("")
-	t.Line("Restore these objects to the value store, or their jobs cannot read them:")
-	t.Row("JOB", "BYTES", "KEY")
-	for _, value := range c.Missing[:min(len(c.Missing), maxShown)] {
-		t.Row(value.ProcessID, ui.Number(value.Size), value.Key)
-	}
-	if more := len(c.Missing) - maxShown; more > 0 {
-		t.Line(fmt.Sprintf("and %d more; to list all, recover from the same state into a scratch directory with --output json", more))
-	}
 }

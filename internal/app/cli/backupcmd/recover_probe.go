@@ -18,10 +18,8 @@ type probeResult struct {
 	doubt error
 }
 
-// checkOthersGone returns an error if another member of the old cluster responds, unless force is
-// set. The cluster may still work, or that node may have more data. A doubt is only a warning,
-// because a node of the new cluster may already be waiting at an old address. The result has the
-// IDs of the members that got a warning.
+// checkOthersGone returns an error if another member of the old cluster is or may be running, because the
+// cluster may still work, or that node may have more data. With force, it returns the IDs of those members.
 func (g *group) checkOthersGone(ctx context.Context, dataDir *cluster.Folder, force bool) (mayBeRunning []string, err error) {
 	if dataDir == nil {
 		return nil, nil // a backup does not have the addresses of its nodes
@@ -40,10 +38,14 @@ func (g *group) checkOthersGone(ctx context.Context, dataDir *cluster.Folder, fo
 		case result.running && !force:
 			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
 				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
+		case result.doubt != nil && !force:
+			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
+				"node %s of this cluster may still be running, because %s accepts connections; nothing was changed. Stop that node, or pass --force if something else listens there. "+
+					"With TLS, the check needs --tls-ca, and an operator's certificate or a token. The request for the status failed: %v", m.ID, m.Addr, result.doubt)
 		case result.running:
 			g.term.Notice("warning: node %s is still running at %s. Stop that node before you start this one, or two clusters will grant leases", m.ID, m.Addr)
 		case result.doubt != nil:
-			g.term.Notice("warning: node %s may still be running, because %s accepts connections. If so, stop that node before you start this one, or two clusters will grant leases. The request for its status failed: %v", m.ID, m.Addr, result.doubt)
+			g.term.Notice("warning: node %s may still be running at %s. If so, stop that node before you start this one, or two clusters will grant leases", m.ID, m.Addr)
 		default:
 			continue
 		}

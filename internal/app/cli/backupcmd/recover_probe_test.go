@@ -77,7 +77,7 @@ func TestCheckOthersGone_FindsEveryRunningMember(t *testing.T) {
 	}
 }
 
-func TestCheckOthersGone_WarnsOfAMemberThatGivesNoStatus(t *testing.T) {
+func TestCheckOthersGone_AMemberThatGivesNoStatusNeedsForce(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -94,12 +94,16 @@ func TestCheckOthersGone_WarnsOfAMemberThatGivesNoStatus(t *testing.T) {
 	term := &ui.Terminal{Stderr: &stderr, Format: ui.FormatText}
 	env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
 	g := &group{term: term, conn: remote.NewConnector(term, env, dial)}
-	mayBeRunning, err := g.checkOthersGone(t.Context(), folder, false)
+	_, err = g.checkOthersGone(t.Context(), folder, false)
+	if err == nil || !strings.Contains(err.Error(), "node n1 of this cluster may still be running") || !strings.Contains(err.Error(), "wrong credentials") {
+		t.Fatalf("without --force: %v", err)
+	}
+	mayBeRunning, err := g.checkOthersGone(t.Context(), folder, true)
 	if err != nil || !slices.Equal(mayBeRunning, []string{"n1"}) {
 		t.Fatalf("got %q and %v, want only n1", mayBeRunning, err)
 	}
 	got := stderr.String()
-	if !strings.Contains(got, "node n1 may still be running") || !strings.Contains(got, "wrong credentials") || strings.Contains(got, "node n2") {
+	if !strings.Contains(got, "node n1 may still be running") || strings.Contains(got, "node n2") {
 		t.Errorf("the warnings are %q", got)
 	}
 }
@@ -129,7 +133,7 @@ func TestRecover_BesideALiveClusterNeedsForce(t *testing.T) {
 		var stdout strings.Builder
 		term := &ui.Terminal{Stdout: &stdout, Stderr: io.Discard, Format: ui.FormatJSON}
 		env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
-		cmd := Recover(term, remote.NewConnector(term, env, remote.Dial), env)
+		cmd := Recover(term, remote.NewConnector(term, env, remote.Dial), env, "test")
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		cmd.SetArgs(append(flags, "--data-dir", c.Dir(0), "--peers", "n1="+c.Peers[0].Addr, "--yes"))
 		err := cmd.ExecuteContext(t.Context())

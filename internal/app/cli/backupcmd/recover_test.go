@@ -13,7 +13,7 @@ import (
 )
 
 func TestRecover_URLAsTheDataDirectoryIsAUsageError(t *testing.T) {
-	cmd := Recover(new(ui.Terminal), nil, new(cmdline.Environment))
+	cmd := Recover(new(ui.Terminal), nil, new(cmdline.Environment), "test")
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"--data-dir", "s3:bucket", "--peers", "n1=127.0.0.1:1", "--yes"})
 	err := cmd.Execute()

@@ -7,12 +7,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -25,40 +29,78 @@ import (
 // betweenRegions makes a round trip take 160 ms.
 var betweenRegions = faultnet.Rule{Delay: 80 * time.Millisecond, Connect: 160 * time.Millisecond}
 
-// TestStandby_VotersAreKilled follows docs/operations/standby.md under load. Run it with -v to see the loss.
-func TestStandby_VotersAreKilled(t *testing.T) {
+const (
+	// lockDelay is how long a recovered cluster grants no lock, and heldLockTTL is longer.
+	lockDelay   = 30 * time.Second
+	heldLockTTL = 32 * time.Second
+	heldLock    = "locks/held"
+)
+
+// TestRecoveryProcedure follows docs/operations/disaster-recovery.md under load, from each source of the data.
+// Run it with -v to see the loss.
+func TestRecoveryProcedure(t *testing.T) {
 	t.Parallel()
-	paralleltest.Await(t)
-	r := newRegions(t)
-	r.loseMainRegion(func() {
-		for _, voter := range r.voters {
-			noError(t, voter.Kill())
-		}
-	})
-	r.recoverFromStandby()
-	r.growAndResume()
-	nodetest.Eventually(t, "the client that was given the standby's address is rejected there", func() error {
-		return r.stray.require(func(a *application) bool { return a.rejected })
-	})
-	r.check()
+	// Each function loses the cluster, and returns the flags for `recover`.
+	for source, lose := range map[string]func(r *regions) []string{
+		"voter": func(r *regions) []string {
+			r.survivor = r.voters[0]
+			r.awaitSustainedLoad()
+			r.kill(r.voters[1], r.voters[2], r.standby)
+			r.stopSurvivor()
+			return nil
+		},
+		"standby": func(r *regions) []string {
+			r.cutOffStandby()
+			r.kill(r.voters...)
+			r.stopSurvivor()
+			return nil
+		},
+		"backup": func(r *regions) []string {
+			r.survivor = r.voters[0]
+			r.awaitSustainedLoad()
+			backup := filepath.Join(r.TempDir(), "state.hfs")
+			r.operator(r.voters...).must("backup", "save", backup)
+			r.old.awaitProgress(r.T)
+			r.kill(r.cluster.Nodes()...)
+			noError(r.T, os.RemoveAll(r.survivor.DataDir))
+			return []string{"--from-backup", backup}
+		},
+	} {
+		t.Run(source, func(t *testing.T) {
+			t.Parallel()
+			paralleltest.Await(t)
+			r := newRegions(t)
+			flags := lose(r)
+			r.old.cancel()
+			r.recoverCluster(flags...)
+			if r.holder.Err() == nil {
+				t.Error("the old holder still trusts the lock that the new cluster has granted")
+			}
+			r.resumeJobs()
+			nodetest.Eventually(t, "the client that has the survivor's address is rejected there", func() error {
+				return r.stray.require(func(a *application) bool { return a.rejected })
+			})
+			r.check()
+		})
+	}
 }
 
-// TestStandby_VotersAreCutOffAndReturn skips the guide's first step, as an operator must who cannot reach the
+// TestRecoveryProcedure_VotersAreCutOffAndReturn skips the first step, as an operator must who cannot reach the
 // main region. Its cluster keeps serving its own clients.
-func TestStandby_VotersAreCutOffAndReturn(t *testing.T) {
+func TestRecoveryProcedure_VotersAreCutOffAndReturn(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	r := newRegions(t)
-	r.loseMainRegion(func() {})
+	r.cutOffStandby()
+	r.old.slowDown()
+	r.stray.slowDown()
 	oldOperator := r.operator(r.voters...)
 	if text := oldOperator.must("cluster", "status", "--verify"); !strings.Contains(text, "standby is unreachable") {
 		t.Errorf("the status does not report the standby:\n%s", text)
 	}
-	// The proxy cannot tell the operator in the standby's region from the clients in the main one.
-	r.setLinks(faultnet.Clients, faultnet.Rule{Cut: true})
-	r.recoverFromStandby()
-	r.setLinks(faultnet.Clients, faultnet.Rule{})
-	r.growAndResume()
+	r.stopSurvivor()
+	r.recoverCluster()
+	r.resumeJobs()
 
 	r.setLinks(r.standby.ID, betweenRegions)
 	nodetest.Eventually(t, "the old cluster reaches the recovered node, and is rejected", func() error {
@@ -81,6 +123,11 @@ type regions struct {
 	cluster *localcluster.Cluster
 	voters  []*localcluster.Node
 	standby *localcluster.Node
+	// survivor becomes the first node of the new cluster, and members has all its nodes.
+	survivor *localcluster.Node
+	members  []*localcluster.Node
+	// holder is a lock whose application is never stopped.
+	holder *client.Lease
 	// old knows the voters, and stray was given the standby's address too, against the guide's advice.
 	old, stray, recovered *application
 	oldID                 string
@@ -99,18 +146,26 @@ func newRegions(t *testing.T) *regions {
 	noError(t, r.cluster.AwaitReady(t.Context()))
 	awaitFormat(t, r.cluster, fsm.NewestFormat)
 	r.voters = r.cluster.Nodes()
-	r.old = startApplication(t, "old", 4, r.cluster, r.voters...)
+	r.holder, err = client.Lock(t.Context(), dialNodes(t, r.cluster, r.voters), heldLock, heldLockTTL)
+	noError(t, err)
+	t.Cleanup(r.holder.Close)
+	r.old = startApplication(t, "old", 2, r.cluster, r.voters...)
+	r.old.startWorker("old", "stray")
 	r.old.awaitProgress(t)
 
 	r.standby, err = r.cluster.Join()
 	noError(t, err)
+	r.survivor = r.standby
 	r.setLinks(r.standby.ID, betweenRegions)
 	operator := r.operator(r.voters...)
 	add := []string{"cluster", "add", "--id", r.standby.ID, "--addr", r.standby.Addr}
 	r.insist(operator, append(add, "--standby")...)
-	if _, err := operator.run(add...); err == nil || !strings.Contains(err.Error(), "is a standby") {
-		t.Fatalf("adding the standby as a voter: %v", err)
-	}
+	nodetest.Eventually(t, "adding the standby as a voter is rejected", func() error {
+		if _, err := operator.run(add...); err == nil || !strings.Contains(err.Error(), "is a standby") {
+			return fmt.Errorf("the error is %v", err)
+		}
+		return nil
+	})
 	if text := operator.must("cluster", "status", "--verify"); !regexp.MustCompile(r.standby.Addr + " +standby").MatchString(text) {
 		t.Fatalf("the status does not show the standby:\n%s", text)
 	}
@@ -151,13 +206,13 @@ func (r *regions) status(operator commandLine) (status registry.ClusterStatus) {
 	return status
 }
 
-// loseMainRegion cuts the standby off after some seconds of load, and then calls destroy.
-func (r *regions) loseMainRegion(destroy func()) {
+// awaitSustainedLoad sets lostAt to a moment after some seconds of load.
+func (r *regions) awaitSustainedLoad() {
 	const sustained, recent = 5 * time.Second, 700 * time.Millisecond
 	began := time.Now()
-	reader := dialNodes(r.T, r.cluster, []*localcluster.Node{r.standby})
-	// A stall of this machine can delay the standby for any time. One that cannot keep up never gets this close.
-	nodetest.Eventually(r.T, "the standby keeps up with the load", func() error {
+	reader := dialNodes(r.T, r.cluster, []*localcluster.Node{r.survivor})
+	// A stall of this machine can delay the survivor for any time. One that cannot keep up never gets this close.
+	nodetest.Eventually(r.T, "the survivor keeps up with the load", func() error {
 		r.lostAt = time.Now()
 		jobs := r.old.acknowledged(r.lostAt.Add(-recent))
 		if len(jobs) == 0 || r.lostAt.Sub(began) < sustained || len(r.old.acknowledged(r.lostAt)) == len(jobs) {
@@ -166,40 +221,88 @@ func (r *regions) loseMainRegion(destroy func()) {
 		_, err := reader.GetProcess(registry.WithReadLevel(r.Context(), registry.Stale), jobs[len(jobs)-1].id)
 		return err
 	})
+}
+
+func (r *regions) cutOffStandby() {
+	r.awaitSustainedLoad()
 	r.setLinks(r.standby.ID, faultnet.Rule{Cut: true})
 	for _, voter := range r.voters {
 		r.proxy.Reset(faultnet.Link{From: voter.ID, To: r.standby.ID})
 	}
-	destroy()
 }
 
-func (r *regions) recoverFromStandby() {
-	operator := r.operator(r.standby)
-	noError(r.T, r.standby.Stop())
-	operator.must("inspect", "--data-dir", r.standby.DataDir)
-	operator.must("recover", "--data-dir", r.standby.DataDir, "--peers", r.standby.ID+"="+r.standby.Addr, "--hold", "--yes")
-	noError(r.T, r.standby.Start())
+func (r *regions) kill(nodes ...*localcluster.Node) {
+	for _, node := range nodes {
+		noError(r.T, node.Kill())
+	}
+}
+
+func (r *regions) stopSurvivor() {
+	noError(r.T, r.survivor.Stop())
+	r.operator(r.survivor).must("inspect", "--data-dir", r.survivor.DataDir)
+}
+
+// recoverCluster returns once the new cluster has three nodes, and has granted its first locks.
+func (r *regions) recoverCluster(flags ...string) {
+	n, operator := r.survivor, r.operator(r.survivor)
+	// The proxy accepts connections even for a node that is gone, which takes --force.
+	operator.must(append([]string{"recover", "--data-dir", n.DataDir, "--peers", n.ID + "=" + n.Addr, "--force", "--yes"}, flags...)...)
+	started := time.Now()
+	noError(r.T, n.Start())
 	r.insist(operator, "cluster", "status", "--verify")
-}
 
-func (r *regions) growAndResume() {
-	operator, nodes := r.operator(r.standby), []*localcluster.Node{r.standby}
+	r.members = []*localcluster.Node{n}
+	ctx, cancel := context.WithTimeout(r.Context(), heldLockTTL+nodetest.Patience)
+	var waiters sync.WaitGroup
+	defer waiters.Wait()
+	defer cancel()
+	c := dialNodes(r.T, r.cluster, r.members)
+	for name, delay := range map[string]time.Duration{heldLock: heldLockTTL, "locks/unknown": lockDelay} {
+		waiters.Go(func() {
+			lock, err := client.Lock(ctx, c, name, heldLockTTL)
+			if waited := time.Since(started); err != nil || waited < delay {
+				r.Errorf("the wait for %s ended after %v, want at least %v: %v", name, waited, delay, err)
+			}
+			if err == nil {
+				lock.Close()
+			}
+		})
+	}
 	for range 2 {
 		node, err := r.cluster.Join()
 		noError(r.T, err)
 		r.insist(operator, "cluster", "add", "--id", node.ID, "--addr", node.Addr)
-		nodes = append(nodes, node)
+		r.members = append(r.members, node)
 	}
-	operator.must("limit", "resume", "holdfast:hold")
-	r.recovered = startApplication(r.T, "new", 1, r.cluster, nodes...)
+	waiters.Wait()
+}
+
+// resumeJobs starts the applications, lifts the hold, and waits for the jobs of the old cluster.
+func (r *regions) resumeJobs() {
+	r.recovered = startApplication(r.T, "new", 1, r.cluster, r.members...)
+	r.recovered.startWorker("old", "stray", "new")
 	r.recovered.awaitProgress(r.T)
+	r.recovered.slowDown()
+	if attempts := r.recovered.attempts.Load(); attempts > 0 {
+		r.Errorf("%d jobs have run during the hold", attempts)
+	}
+	r.operator(r.members...).must("limit", "resume", "holdfast:hold")
+	nodetest.Eventually(r.T, "the recovered jobs have finished", func() error {
+		for job, err := range work.List(r.Context(), r.recovered.client, registry.ProcessListFilter{Kind: "old"}) {
+			return errors.Join(err, fmt.Errorf("%s is unfinished", job.ID))
+		}
+		if r.recovered.attempts.Load() == 0 {
+			return errors.New("no job has run")
+		}
+		return nil
+	})
 }
 
 func (r *regions) check() {
 	r.old.stop()
 	r.stray.stop()
 	r.recovered.stop()
-	operator := r.operator(r.standby)
+	operator := r.operator(r.survivor)
 	operator.must("cluster", "status", "--verify")
 	status := r.status(operator)
 	notVoting := func(m registry.MemberStatus) bool { return !m.Voter || m.Standby || m.Error != "" }
@@ -211,7 +314,7 @@ func (r *regions) check() {
 			r.Errorf("the client %q was served by the clusters %q, want only %s", a.name, a.clusters, id)
 		}
 	}
-	if r.old.rejected || r.recovered.rejected {
+	if r.old.rejected && r.survivor == r.standby || r.recovered.rejected {
 		r.Error("a client has learned an address of the other cluster")
 	}
 	lastOld, firstNew := slices.Max(slices.Concat(r.old.tokens, r.stray.tokens)), slices.Min(r.recovered.tokens)
@@ -223,7 +326,7 @@ func (r *regions) check() {
 
 func (r *regions) checkLoss(ctx context.Context) {
 	survived := make(map[string]bool)
-	for job, err := range work.List(ctx, dialNodes(r.T, r.cluster, []*localcluster.Node{r.standby}), registry.ProcessListFilter{Kind: "old", Status: registry.StatusAny}) {
+	for job, err := range work.List(ctx, r.recovered.client, registry.ProcessListFilter{Kind: "old", Status: registry.StatusAny}) {
 		noError(r.T, err)
 		survived[job.ID] = true
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,7 +27,14 @@ import (
 type application struct {
 	name   string
 	client *client.Client
-	stop   func()
+
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	// slow makes the application write less often.
+	slow atomic.Bool
+	// attempts counts those of its worker.
+	attempts atomic.Int64
 
 	mu     sync.Mutex
 	jobs   []acknowledgment
@@ -58,23 +66,41 @@ func dialNodes(t *testing.T, cluster *localcluster.Cluster, nodes []*localcluste
 
 func startApplication(t *testing.T, name string, submitters int, cluster *localcluster.Cluster, nodes ...*localcluster.Node) *application {
 	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	a := &application{name: name}
+	a := &application{name: name, ctx: ctx, cancel: cancel}
 	a.client = dialNodes(t, cluster, nodes, client.WithLogger(slog.New(slog.NewTextHandler(a, nil))))
-	a.stop = func() {
-		cancel()
-		running.Wait()
-	}
 	t.Cleanup(a.stop)
 	for submitter := range submitters {
-		running.Go(func() {
+		a.running.Go(func() {
 			a.repeat(ctx, func(ctx context.Context, round int) error {
 				return a.submit(ctx, fmt.Sprint(name, "-", submitter, "-", round))
 			})
 		})
 	}
-	running.Go(func() { a.repeat(ctx, a.takeLock) })
+	a.running.Go(func() { a.repeat(ctx, a.takeLock) })
 	return a
+}
+
+func (a *application) startWorker(kinds ...string) {
+	w := work.NewWorker(a.client, work.WithLogger(slog.New(slog.DiscardHandler)))
+	for _, kind := range kinds {
+		work.Handle(w, kind, func(context.Context, *work.Run, string) (int64, error) { return a.attempts.Add(1), nil })
+	}
+	a.running.Go(func() { _ = w.Run(a.ctx) })
+}
+
+func (a *application) stop() {
+	a.cancel()
+	a.running.Wait()
+}
+
+// slowDown spares the machine while a test waits for the locks of a recovered cluster.
+func (a *application) slowDown() { a.slow.Store(true) }
+
+func (a *application) pause() time.Duration {
+	if a.slow.Load() {
+		return 50 * time.Millisecond
+	}
+	return 5 * time.Millisecond
 }
 
 // Write receives the client's log, which is the only sign of a rejection while the client has other addresses to try.
@@ -87,7 +113,7 @@ func (a *application) Write(line []byte) (int, error) {
 
 // repeat calls write up to 200 times a second, and notes which cluster responds.
 func (a *application) repeat(ctx context.Context, write func(ctx context.Context, round int) error) {
-	for round := 0; retry.Sleep(ctx, 5*time.Millisecond); round++ {
+	for round := 0; retry.Sleep(ctx, a.pause()); round++ {
 		var answer registry.AnswerInfo
 		err := write(registry.WithAnswerInfo(ctx, &answer), round)
 		a.mu.Lock()
