@@ -51,7 +51,7 @@ func (op ContinueAsNew) step(s *State) Answer {
 func (s *State) nextGeneration(old *Process) *Process {
 	p := &Process{
 		Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: old.BeganMs,
-		ExternalRef: old.ExternalRef, Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing},
+		ExternalRef: old.ExternalRef, Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, Marked: old.Marked,
 		Runs:      registry.ProcessRuns{HandlerVersion: old.Runs.HandlerVersion, Usage: old.Runs.Usage, Warnings: slices.Compact(slices.Clone(old.Runs.Warnings))},
 		FirstLife: old.FirstLife, Origin: old.origin(), Earlier: old.clone(), Streams: old.Streams,
 		Merged: old.Merged, AncestorKey: old.AncestorKey, Reliers: old.Reliers, Successor: old.Successor, SignalIDs: map[string][32]byte{},
