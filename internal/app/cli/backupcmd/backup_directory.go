@@ -22,11 +22,14 @@ const backupName = "holdfast-20060102T150405Z.hfs"
 // maxKept caps --keep at a number that no directory reaches.
 const maxKept = 1 << 30
 
-// backupsIn returns the backups that --keep has written to a directory, oldest first.
-func backupsIn(dir string) (files []string, err error) {
+// backupsIn returns the complete backups that --keep has written to a directory, oldest first.
+func backupsIn(dir string) ([]string, error) { return filesNamed(dir, backupName) }
+
+// filesNamed returns the files whose names have a time layout, oldest first.
+func filesNamed(dir, layout string) (files []string, err error) {
 	entries, err := os.ReadDir(dir) // in the order of their names
 	for _, entry := range entries {
-		if _, err := time.Parse(backupName, entry.Name()); err == nil {
+		if _, err := time.Parse(layout, entry.Name()); err == nil {
 			files = append(files, filepath.Join(dir, entry.Name()))
 		}
 	}
@@ -41,6 +44,10 @@ func newestBackup(path string) (string, error) {
 	files, err := backupsIn(path)
 	if err != nil {
 		return "", err
+	}
+	incomplete, _ := filesNamed(path, backupName+incompleteSuffix) // the directory was just read
+	if all := slices.Concat(files, incomplete); len(incomplete) > 0 && strings.HasSuffix(slices.Max(all), incompleteSuffix) {
+		return "", fmt.Errorf("the newest backup, %s, lacks large values, and any complete one lacks the latest writes: name one in --from-backup; nothing was changed", slices.Max(all))
 	}
 	if len(files) == 0 {
 		return "", fmt.Errorf("directory %s has no backup named like %s: specify the file", path, backupName)

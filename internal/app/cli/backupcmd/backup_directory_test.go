@@ -111,3 +111,19 @@ func TestBackupDirectory_RemovesTheFilesOfKilledBackups(t *testing.T) {
 		t.Errorf("besides the backup, the directory has %v", names)
 	}
 }
+
+func TestNewestBackup_DoesNotSkipAnIncompleteOne(t *testing.T) {
+	dir, m := t.TempDir(), newCluster(t, "old")
+	save(t, dir, 1, m)
+	second, _ := save(t, dir, 2, m)
+	if err := os.Rename(second, second+incompleteSuffix); err != nil {
+		t.Fatal(err)
+	}
+	if newest, err := newestBackup(dir); err == nil || !strings.Contains(err.Error(), second+incompleteSuffix) {
+		t.Errorf("the choice is %q: %v", newest, err)
+	}
+	third, _ := save(t, dir, 3, m)
+	if newest, err := newestBackup(dir); newest != third {
+		t.Errorf("after a complete backup, the choice is %q: %v", newest, err)
+	}
+}
