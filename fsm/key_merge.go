@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"crypto/sha256"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -147,7 +148,7 @@ func (s *state) merge(old *process, c *RegisterProcess) Result {
 	s.amend(&p, func(stored *registry.ProcessRegistration) {
 		stored.Input, stored.LargeInput, stored.Identity, stored.EnvRef = r.Input, large, r.Identity, r.EnvRef
 		if s.Format >= 8 { // labels say whose input this is, and erasure goes by them
-			stored.Policy.Labels = r.Policy.Labels
+			stored.Policy.Labels = withTraceOf(stored.Policy.Labels, r.Policy.Labels)
 		}
 	})
 	s.debounce(&p)
@@ -181,4 +182,16 @@ func (v View) MergedInto(id string) string {
 		return row.ProcessID
 	}
 	return ""
+}
+
+// withTraceOf returns the later labels with the trace context of the first, in whose trace a job stays.
+func withTraceOf(first, later []registry.Label) []registry.Label {
+	labels := slices.Clone(later)
+	for _, label := range first {
+		i := slices.IndexFunc(labels, func(other registry.Label) bool { return other.Key == label.Key })
+		if i >= 0 && (label.Key == "traceparent" || label.Key == "tracestate") {
+			labels[i] = label
+		}
+	}
+	return labels
 }

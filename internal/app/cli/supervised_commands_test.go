@@ -93,11 +93,11 @@ func TestLeaseHold_Nested(t *testing.T) {
 		"the lock under a slot":    {`hold a --slots 2 -- hold a --wait -- true`, cmdline.ExitError, reentry},
 		"a slot under the lock":    {`hold a -- hold a --slots 2 --wait -- true`, cmdline.ExitError, reentry},
 		"a slot too many":          {`hold a --slots 2 -- hold a --slots 2 --wait -- hold a --slots 2 --wait -- true`, cmdline.ExitError, reentry},
-		"a further slot":           {`hold a --slots 2 -- hold a --slots 2 --wait -- printenv HOLDFAST_SLOT`, cmdline.ExitOK, "1\n"},
+		"a further slot":           {`hold a --slots 2 -- hold a --slots 2 --wait -- sh -c 'echo $HOLDFAST_SLOT'`, cmdline.ExitOK, "1\n"},
 		"no wait":                  {`hold a -- hold a -- true`, cmdline.ExitBusy, "Busy"},
 		"a limited wait":           {`hold a -- hold a --max-wait 10ms -- true`, cmdline.ExitBusy, "Busy"},
 		"the same incarnation":     {`hold a --incarnation i -- hold a --incarnation i --wait -- echo ran`, cmdline.ExitOK, "ran"},
-		"after the outer lease":    {`HOLDFAST_HOLDS=$(hold a -- printenv HOLDFAST_HOLDS) hold a --wait -- echo ran`, cmdline.ExitOK, "ran"},
+		"after the outer lease":    {`HOLDFAST_HOLDS=$(hold a -- sh -c 'echo "$HOLDFAST_HOLDS"') hold a --wait -- echo ran`, cmdline.ExitOK, "ran"},
 		"no slot of an outer hold": {`hold a --slots 2 -- hold b -- sh -c 'echo ${HOLDFAST_SLOT-unset}'`, cmdline.ExitOK, "unset"},
 	} {
 		t.Run(name, func(t *testing.T) {

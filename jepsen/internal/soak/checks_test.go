@@ -84,11 +84,15 @@ func TestInsist(t *testing.T) {
 	})
 }
 
-// unfenced is a registry that ignores fences.
+// unfenced is a registry that takes any fence for the current one.
 type unfenced struct{ registry.Registry }
 
 func (u unfenced) CompleteProcess(ctx context.Context, id string, output registry.ProcessAwaitOutput, _ *registry.Fence) (registry.ProcessRecord, error) {
-	return u.Registry.CompleteProcess(ctx, id, output, nil)
+	current, err := u.GetProcessLease(ctx, id)
+	if err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	return u.Registry.CompleteProcess(ctx, id, output, current.Fence())
 }
 
 func TestSupersede(t *testing.T) {
