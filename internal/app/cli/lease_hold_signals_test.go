@@ -17,6 +17,9 @@ import (
 func (s *site) holdScript(t *testing.T, script string, controlling, terminalStdin bool) (w *shellWorker, keyboard *os.File) {
 	s = s.at(t)
 	process := s.command("lease", "hold", t.Name(), "--register", "--ttl", "6s", "--", "sh", "-c", script)
+	// Under nohup, or in the background of a script, holdfast would inherit ignored signals and keep ignoring them.
+	process.Args = append([]string{"env", "--default-signal=HUP,INT", process.Path}, process.Args[1:]...)
+	process.Path = "/usr/bin/env"
 	keyboard, terminal := openTerminal(t)
 	t.Cleanup(func() { _ = keyboard.Close() })
 	defer terminal.Close()
