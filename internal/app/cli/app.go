@@ -258,6 +258,9 @@ func (a *app) trackRunning(cmd *cobra.Command) {
 // warnOfPadding checks the kinds and keys on the command line. Comma-separated lists need no check,
 // because their items are trimmed.
 func (a *app) warnOfPadding(cmd *cobra.Command, args []string) {
+	if cmd.Name() == "submit" {
+		return // rejects such names
+	}
 	if use := strings.Fields(cmd.Use); len(args) > 0 && len(use) > 1 && (use[1] == "KIND" || use[1] == "KEY") {
 		a.term.WarnOfPadding(strings.ToLower(use[1]), args[0])
 	}

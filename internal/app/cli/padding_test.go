@@ -17,12 +17,6 @@ func paddingWarning(where, name string) string {
 func TestPadding_CommandLine(t *testing.T) {
 	const register = "process register --id p --disposition rerunnable "
 	for command, where := range map[string]string{
-		"job submit NAME":                                                            "kind",
-		"job submit k --on-failure NAME":                                             "--on-failure",
-		"job submit k --unique NAME":                                                 "--unique",
-		"job submit k --unique-until-started NAME":                                   "--unique-until-started",
-		"job submit k --debounce NAME --debounce-period 1s":                          "--debounce",
-		"job submit k --serial NAME":                                                 "--serial",
 		"job list --key NAME":                                                        "--key",
 		"schedule set s --cron @daily --kind NAME":                                   "--kind",
 		"schedule set s --cron @daily --kind k --on-failure NAME":                    "--on-failure",
@@ -45,47 +39,36 @@ func TestPadding_CommandLine(t *testing.T) {
 			if got := newDesk(t).run(args...); got.code != cmdline.ExitOK || got.stderr != want {
 				t.Errorf("%q: got %+v, want the stderr %q", args, got, want)
 			}
-			newDesk(t).must(append(args, "--output", "json", "--log-format", "json")...)
+			got := newDesk(t).run(append(args, "--output", "json")...)
+			if got.code != cmdline.ExitOK || strings.Contains(got.stderr, `"level":"WARN"`) != warns {
+				t.Errorf("%q with --output json: got %+v", args, got)
+			}
 		}
 	}
 }
 
-func TestPadding_JobsFile(t *testing.T) {
-	const file = `{"id":"1"}
-
-{"id":"3","kind":"a ","on_failure":"b "}
-{"id":"4","kind":"a ","unique":{"key":"c "}}
-{"id":"5","debounce":{"key":"d ","period_ms":1}}
-{"id":"6","serial":{"key":"e "},"limit_keys":["ok","f "]}`
-	want := outcome{stdout: "1\n3\n4\n5\n6\n", stderr: paddingWarning("kind", " default") +
-		paddingWarning("stdin:3", "a ") + paddingWarning("stdin:3", "b ") + paddingWarning("stdin:4", "c ") +
-		paddingWarning("stdin:5", "d ") + paddingWarning("stdin:6", "e ") + paddingWarning("stdin:6", "f ")}
+func TestPadding_SubmitIsRejected(t *testing.T) {
 	d := newDesk(t)
-	got := d.runWith(file, "job", "submit", " default", "--jobs", "-")
-	lines := strings.Lines(got.stderr)
-	got.stderr = ""
-	for line := range lines {
-		if strings.Contains(line, "warning") { // a slow run also reports its progress
-			got.stderr += line
+	for _, name := range []string{"a ", " a", "\u00a0a", "a\u202f"} {
+		want := fmt.Sprintf("%q begins or ends with white space", name)
+		for _, args := range [][]string{
+			{name}, {"k", "--on-failure", name}, {"k", "--unique", name}, {"k", "--unique-until-started", name},
+			{"k", "--debounce", name, "--debounce-period", "1s"}, {"k", "--serial", name}, {name, "--jobs", "-"},
+		} {
+			got := d.runWith("{}", append([]string{"job", "submit"}, args...)...)
+			if got.code != cmdline.ExitUsage || strings.Count(got.stderr, want) != 1 {
+				t.Errorf("%q: got %+v", args, got)
+			}
+		}
+		for _, line := range []string{`{"kind":%q}`, `{"on_failure":%q}`, `{"unique":{"key":%q}}`, `{"limit_keys":["ok",%q]}`} {
+			got := d.runWith("{}\n"+fmt.Sprintf(line, name), "job", "submit", "k", "--jobs", "-")
+			if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "stdin:2: the kind or key "+want) {
+				t.Errorf("%s: got %+v", line, got)
+			}
 		}
 	}
-	if got != want {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-	if job, err := d.GetProcess(t.Context(), "3"); err != nil || job.Identity.Kind != "a " {
-		t.Errorf("the kind was not kept: %+v, %v", job, err)
-	}
-}
-
-func TestPadding_WarningsAreBounded(t *testing.T) {
-	var file strings.Builder
-	for i := range 100 {
-		fmt.Fprintf(&file, "{\"kind\":\"%d \"}\n", i)
-	}
-	got := newDesk(t).runWith(file.String(), "job", "submit", "--jobs", "-")
-	if got.code != cmdline.ExitOK || strings.Count(got.stderr, "warning") != 11 || strings.Count(got.stderr, "are not listed") != 1 {
-		t.Errorf("got %+v, want ten warnings, and one for the rest", got)
-	}
+	d.unfinished("")
+	d.must("job", "submit", "a b", "--serial", "a b")
 }
 
 func TestPadding_WorkerKeepsItsLogFormat(t *testing.T) {
@@ -103,7 +86,7 @@ func TestPadding_WorkerKeepsItsLogFormat(t *testing.T) {
 
 func TestPadding_ShowsTheTabInARejectedKey(t *testing.T) {
 	got := newDesk(t).run("job", "submit", "k", "--serial", "a\t")
-	if got.code != cmdline.ExitUsage || !strings.HasPrefix(got.stderr, paddingWarning("--serial", "a\t")) {
+	if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, `"a\t" begins or ends with white space`) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -39,15 +39,20 @@ func TestPolicyFlags_ChangeOneField(t *testing.T) {
 	}
 }
 
-func TestPolicyFlags_ReplacementWarnsOfRemovedFields(t *testing.T) {
+func TestPolicyFlags_ReplacementRemovesNothingUnasked(t *testing.T) {
 	d := newDesk(t)
 	for _, step := range [][2]string{
 		{`process register --id p --disposition rerunnable --input {"type":"external"} --policy {"max_failures":5,"backoff":{"first_ms":1000},"labels":{"customer":"a"}}`, `policy`},
-		{`process update p --policy {"priority":9}`, `policy \{"priority":9\} .* removed max_failures=5, backoff.first_ms=1000, label customer=a\. .* --priority`},
+		{`process update p --policy {"priority":9}`, `would remove max_failures=5, backoff.first_ms=1000, label customer=a\. .* add --max-failures 0 --backoff-first 0 --remove-label customer`},
+		{`process get p --output json`, `"policy":\{"max_failures":5,"backoff":\{"first_ms":1000\},"labels":\{"customer":"a"\}\}`},
+		{`process update p --policy {"priority":9} --max-failures 0 --backoff-first 0 --remove-label customer`, `policy \{"priority":9\}`},
 		{`process update p --priority 300`, `"300" is out of range`},
 		{`process update none --priority 1`, "unknown process `none`"},
-		{`schedule set s --cron @daily --kind k --policy {"priority":9}`, `removed max_failures=25, backoff.first_ms=`},
-		{`schedule set s --policy {"max_failures":3}`, `removed priority=9\.`},
+		{`schedule set s --cron @daily --kind k --policy {"priority":9}`, `would remove max_failures=25, backoff.first_ms=`},
+		{`schedule show s`, `does not exist`},
+		{`schedule set s --cron @daily --kind k --priority 9 --output json`, `"priority":9`},
+		{`schedule set s --policy {"max_failures":3}`, `would remove priority=9, `},
+		{`schedule show s --output json`, `"priority":9`},
 	} {
 		d.shows(t, step[0], step[1])
 	}

@@ -17,7 +17,7 @@ func TestScheduleCommands(t *testing.T) {
 	if text := d.must("schedule", "list", "--output", "json"); text != "[]\n" {
 		t.Errorf("an empty list is %q", text)
 	}
-	set := schedule("set", "reports", "--cron", "TZ=Europe/Berlin 30 7 * * 1-5", "--kind", "report", "--input", `"yesterday"`, "--policy", `{"max_failures":3}`)
+	set := schedule("set", "reports", "--cron", "TZ=Europe/Berlin 30 7 * * 1-5", "--kind", "report", "--input", `"yesterday"`, "--max-failures", "3")
 	first := set.Spec.Jobs[0].Registration
 	if set.Name != "reports" || set.Kind != "report" || string(first.Input.Metadata) != `"yesterday"` || first.Policy.MaxFailures != 3 || set.Spec.Missed != nil && *set.Spec.Missed != registry.DefaultMissed {
 		t.Errorf("set: %+v", set)

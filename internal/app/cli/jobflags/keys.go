@@ -2,11 +2,13 @@ package jobflags
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -45,8 +47,14 @@ func BindKeys(cmd *cobra.Command, n cmdline.Subject) func(*registry.ProcessRegis
 	}
 }
 
-// KindsAndKeys returns the kinds and keys of a registration, with "" for those that it lacks.
-func KindsAndKeys(r *registry.ProcessRegistration) []string {
+// CheckPadding rejects a kind or key with white space at either end: no worker would claim the job,
+// or the job would escape the key that it seems to have.
+func CheckPadding(r *registry.ProcessRegistration) error {
 	unique, debounce, serial := cmp.Or(r.Unique, &registry.UniqueKey{}), cmp.Or(r.Debounce, &registry.DebounceKey{}), cmp.Or(r.Serial, &registry.SerialKey{})
-	return append([]string{cmp.Or(r.Identity.Kind, r.Input.Engine), r.OnFailure, unique.Key, debounce.Key, serial.Key}, r.LimitKeys...)
+	for _, name := range append([]string{r.Identity.Kind, r.OnFailure, unique.Key, debounce.Key, serial.Key}, r.LimitKeys...) {
+		if name != strings.TrimSpace(name) {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{}, "the kind or key %q begins or ends with white space: remove the white space", ui.Shorten(name, ui.MaxNameBytes))
+		}
+	}
+	return nil
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
-	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // PolicyHelp is the help paragraph of the commands that change a policy.
 const PolicyHelp = `--priority, --max-failures, --label and the backoff and timeout flags each change one field of
-the policy. --policy replaces all of it: without max_failures and backoff, a failing job is
-retried without limit or pause.`
+the policy. --policy replaces all of it, but fails if that would remove a setting, unless the
+setting's own flag or --remove-label also asks for the removal.`
 
 // Policy changes a stored policy. The API can only replace a policy, so the command reads it
 // first. That works with every cluster, but of two simultaneous changes one may be lost.
@@ -30,8 +30,6 @@ type Policy struct {
 	Whole, Fields registry.ProcessPolicy
 	labels        map[string]string
 	removeLabels  []string
-	// removed lists the settings that --policy has dropped.
-	removed []string
 }
 
 // policyNumbers lists the fields of a policy other than its priority and labels.
@@ -106,7 +104,6 @@ func (f *Policy) Edit(old registry.ProcessPolicy) registry.ProcessPolicy {
 		policy.Labels = jobs.WithLabel(policy.Labels, registry.Label{Key: key, Value: strings.TrimSpace(value)})
 	}
 	slices.SortFunc(policy.Labels, func(a, b registry.Label) int { return cmp.Compare(a.Key, b.Key) })
-	f.noteRemoved(&old, &policy)
 	return policy
 }
 
@@ -115,26 +112,28 @@ func withoutLabels(labels []registry.Label, keys ...string) []registry.Label {
 	return slices.DeleteFunc(slices.Clone(labels), func(l registry.Label) bool { return slices.Contains(keys, l.Key) })
 }
 
-// noteRemoved records the settings that are gone although no flag of their own asked for that.
-func (f *Policy) noteRemoved(old, policy *registry.ProcessPolicy) {
-	note := func(gone bool, name string, value any) {
-		if text := fmt.Sprintf("%s=%v", name, value); gone && !slices.Contains(f.removed, text) {
-			f.removed = append(f.removed, text)
+// CheckRemovals fails if --policy would remove a setting of old although no flag of its own asks for
+// that. A job would lose its retry limit, or the label by which it is erased.
+func (f *Policy) CheckRemovals(old registry.ProcessPolicy) error {
+	policy := f.Edit(old)
+	var settings, flags []string
+	note := func(gone bool, name string, value any, flag string) {
+		if gone {
+			settings = append(settings, fmt.Sprintf("%s=%v", name, value))
+			flags = append(flags, flag)
 		}
 	}
-	note(old.Priority > 0 && policy.Priority == 0 && !f.Flags.Changed("priority"), "priority", old.Priority)
+	note(old.Priority > 0 && policy.Priority == 0 && !f.Flags.Changed("priority"), "priority", old.Priority, "--priority 0")
 	for _, n := range policyNumbers {
-		note(*n.of(old) > 0 && *n.of(policy) == 0 && !f.Flags.Changed(n.flag), n.json, *n.of(old))
+		note(*n.of(&old) > 0 && *n.of(&policy) == 0 && !f.Flags.Changed(n.flag), n.json, *n.of(&old), "--"+n.flag+" 0")
 	}
 	for _, label := range withoutLabels(old.Labels, f.removeLabels...) {
-		note(!slices.ContainsFunc(policy.Labels, func(l registry.Label) bool { return l.Key == label.Key }), "label "+label.Key, label.Value)
+		kept := slices.ContainsFunc(policy.Labels, func(l registry.Label) bool { return l.Key == label.Key })
+		note(!kept, "label "+label.Key, label.Value, "--remove-label "+rules.ShellWord(label.Key))
 	}
-}
-
-// WarnOfRemoved names what --policy has dropped, with the values needed to restore it.
-func (f *Policy) WarnOfRemoved(term *ui.Terminal) {
-	if len(f.removed) > 0 {
-		term.Remark("warning: --policy replaces the whole policy, and removed " + strings.Join(f.removed, ", ") +
-			". To change one field, use its own flag, such as --priority or --max-failures")
+	if len(settings) == 0 {
+		return nil
 	}
+	return cmdline.Usagef("--policy", "--policy replaces the whole policy, and would remove %s. To change one field, use its own flag instead, such as --priority. To remove these, add %s",
+		strings.Join(settings, ", "), strings.Join(flags, " "))
 }

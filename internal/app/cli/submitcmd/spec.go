@@ -64,7 +64,7 @@ func (j *jobSpec) prepare() (err error) {
 		return err
 	}
 	j.ID = new(job.ID)
-	return jobs.Validate(job)
+	return cmp.Or(jobflags.CheckPadding(&job), jobs.Validate(job))
 }
 
 func checkID(field string, id *string) error {
@@ -125,8 +125,6 @@ func (g *group) readJobs(ctx context.Context, file string, defaults *jobSpec) ([
 			located.Message = fmt.Sprintf("%s:%d: %s", sourceName(file), spec.line, located.Message)
 			return nil, &cmdline.UsageError{Err: &located}
 		}
-		job, _ := spec.registration() // prepare has reported any error
-		g.term.WarnOfPadding(fmt.Sprintf("%s:%d", sourceName(file), spec.line), jobflags.KindsAndKeys(&job)...)
 		specs, byID[*spec.ID] = append(specs, &spec), &spec
 	}
 	return specs, nil

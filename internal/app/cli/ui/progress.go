@@ -3,9 +3,12 @@ package ui
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
 // Remark prints a line on stderr, except with --output json, whose callers parse stderr.
@@ -18,6 +21,16 @@ func (term *Terminal) Remark(text string) {
 // Notice prints a remark that starts with "holdfast: ".
 func (term *Terminal) Notice(format string, args ...any) {
 	term.Remark("holdfast: " + fmt.Sprintf(format, args...))
+}
+
+// Warn reports that something may be wrong, in every output format. If the output or the log is JSON,
+// a plain line would break its parser, so the warning is a JSON log record.
+func (term *Terminal) Warn(format string, args ...any) {
+	if term.Format == FormatText && term.LogFormat != FormatJSON {
+		term.Notice("warning: "+format, args...)
+		return
+	}
+	node.NewLog(term.Stderr, slog.LevelWarn, true).Logger().Warn(fmt.Sprintf(format, args...))
 }
 
 // Every calls report at an interval, unless notices are off, until stop is called. stop waits for a

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -35,9 +34,6 @@ type Terminal struct {
 	// applies only to errors and notices.
 	Format, Export      string
 	LogLevel, LogFormat string
-
-	// padded has the names that WarnOfPadding has reported.
-	padded []string
 }
 
 // Values of --output.
@@ -164,22 +160,11 @@ func (term *Terminal) WarnOfSetting(cmd *cobra.Command, problem *registry.Error)
 }
 
 // WarnOfPadding warns of kinds and keys with white space at either end, which look like names that
-// they do not match. A file may have a million, so it reports only the first few, each once.
+// they do not match. They are accepted, so that existing names stay reachable.
 func (term *Terminal) WarnOfPadding(where string, names ...string) {
-	const most = 10
 	for _, name := range names {
-		if name == strings.TrimSpace(name) || len(term.padded) > most || slices.Contains(term.padded, name) {
-			continue
-		}
-		term.padded = append(term.padded, name)
-		text := fmt.Sprintf("%s: %q begins or ends with white space, which is not trimmed", where, Shorten(name, MaxNameBytes))
-		if len(term.padded) > most {
-			text = "more kinds or keys begin or end with white space, and are not listed"
-		}
-		if term.Format == FormatText && term.LogFormat == FormatJSON { // a plain line would break a worker's log
-			term.Log(slog.LevelWarn).Logger().Warn(text)
-		} else {
-			term.Notice("warning: %s", text)
+		if name != strings.TrimSpace(name) {
+			term.Warn("%s: %q begins or ends with white space, which is not trimmed", where, Shorten(name, MaxNameBytes))
 		}
 	}
 }
