@@ -115,6 +115,8 @@ type NextLife struct {
 	DropsSince uint64 `codec:"12,omitempty,format=4"`
 	// WorkflowStartedMs becomes [registry.PastLife.WorkflowStartedMs].
 	WorkflowStartedMs uint64 `codec:"13,omitempty,format=6"`
+	// UndoOnly becomes [registry.PastLife.UndoOnly].
+	UndoOnly bool `codec:"14,omitempty,format=8"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -284,6 +286,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	told.ContinuedAtMs, told.KeptEvents = s.ClockMs, uint64(len(p.events))
 	told.IntactTrace = next.IntactTrace
 	told.WorkflowStartedMs = next.WorkflowStartedMs
+	told.UndoOnly = next.UndoOnly
 	if s.Format >= 3 {
 		told.Epoch = old.epoch()
 		if next.Discards || next.Restart {

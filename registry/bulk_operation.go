@@ -90,6 +90,8 @@ type BulkSpec struct {
 	OverMs uint64 `codec:"6,omitempty"`
 	// Rerun is as in [Continuation]. A process is skipped unless every name matches.
 	Rerun *Rerun `codec:"7,omitempty,format=6"`
+	// Force is as in [Continuation].
+	Force bool `codec:"8,omitempty,format=8"`
 }
 
 // BulkRecord is the current state of a bulk operation.

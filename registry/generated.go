@@ -887,6 +887,7 @@ func (x PastLife) encode(e *encoder) {
 	e.optU64("intact_trace", uint64(x.IntactTrace))
 	e.optBool("as_new", x.AsNew)
 	e.optU64("workflow_started_ms", uint64(x.WorkflowStartedMs))
+	e.optBool("undo_only", x.UndoOnly)
 	e.close('}')
 }
 
@@ -907,6 +908,7 @@ func readPastLife(in source) (PastLife, error) {
 		IntactTrace:       o.optU64("intact_trace"),
 		AsNew:             o.optBool("as_new"),
 		WorkflowStartedMs: o.optU64("workflow_started_ms"),
+		UndoOnly:          o.optBool("undo_only"),
 	}, o.done()
 }
 

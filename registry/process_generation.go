@@ -38,11 +38,14 @@ type Continuation struct {
 	Reason string `json:"reason,omitempty"`
 	// Rerun names calls of a workflow to run again. It excludes Restart, and any From but "work.end".
 	Rerun *Rerun `json:"rerun,omitempty"`
+	// Force accepts a repair that could resume work which may have been undone, or repeat a finished
+	// effect. Without it, such a repair fails with InvalidArgument and the field "force".
+	Force bool `json:"force,omitempty"`
 }
 
-// Rerun withdraws failures that a workflow has handled, in addition to those that ended it. All other
-// outcomes and all idempotency keys are kept. If the names are only those of undos, the failure,
-// cancellation or timeout that began the cleanup is kept too. See spec 17.5.
+// Rerun withdraws the named failures of a workflow. It also withdraws those that ended the workflow,
+// if a plain continue would, and the names are not only those of undos. All other outcomes and all
+// idempotency keys are kept. See spec 17.5.
 type Rerun struct {
 	// Names has 1 to [MaxRerunNames] paths of failed calls, in which * matches any text. An exact name
 	// may also be that of a step which finished after the first withdrawn failure, or of a timer.
@@ -139,7 +142,10 @@ type PastLife struct {
 	// AsNew means that its handler called [Conversations.ContinueAsNew]. It never finished, so State is
 	// running, and Epoch is one more than its own.
 	AsNew bool `codec:"13,omitempty,format=4" form:"as_new,omitempty"`
-	// WorkflowStartedMs is the start time that a workflow keeps although a [Rerun] has discarded
+	// WorkflowStartedMs is the start time that a workflow keeps although a continue has discarded
 	// all of its turns. A later continue may pass it on.
 	WorkflowStartedMs uint64 `codec:"14,omitempty,format=6" form:"workflow_started_ms,omitempty"`
+	// UndoOnly means that the next generation only finishes an undo, so its workflow may start no call
+	// outside a cleanup.
+	UndoOnly bool `codec:"15,omitempty,format=8" form:"undo_only,omitempty"`
 }

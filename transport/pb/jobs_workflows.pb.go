@@ -92,7 +92,10 @@ type JobWorkflowAttempt struct {
 	// The job has been continued, and its journal does not have that input yet.
 	Continued bool `protobuf:"varint,2,opt,name=continued,proto3" json:"continued,omitempty"`
 	// When the job first started. The first write of a journal stores it, since a continue changes it.
-	StartedMs     uint64 `protobuf:"varint,3,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	StartedMs uint64 `protobuf:"varint,3,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	// The job was continued only to finish an undo. A worker fails it with invalid_step instead of
+	// starting a step, child or question outside a cleanup.
+	UndoOnly      bool `protobuf:"varint,4,opt,name=undo_only,json=undoOnly,proto3" json:"undo_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +149,13 @@ func (x *JobWorkflowAttempt) GetStartedMs() uint64 {
 		return x.StartedMs
 	}
 	return 0
+}
+
+func (x *JobWorkflowAttempt) GetUndoOnly() bool {
+	if x != nil {
+		return x.UndoOnly
+	}
+	return false
 }
 
 // JobTurns ends a write of a workflow, and makes outcomes its next inputs.
@@ -312,12 +322,13 @@ const file_holdfast_v1_jobs_workflows_proto_rawDesc = "" +
 	"\x12JobWorkflowHandler\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\rR\aversion\"h\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"\x85\x01\n" +
 	"\x12JobWorkflowAttempt\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x1c\n" +
 	"\tcontinued\x18\x02 \x01(\bR\tcontinued\x12\x1d\n" +
 	"\n" +
-	"started_ms\x18\x03 \x01(\x04R\tstartedMs\"\x9c\x01\n" +
+	"started_ms\x18\x03 \x01(\x04R\tstartedMs\x12\x1b\n" +
+	"\tundo_only\x18\x04 \x01(\bR\bundoOnly\"\x9c\x01\n" +
 	"\bJobTurns\x12\x14\n" +
 	"\x05write\x18\x01 \x01(\x04R\x05write\x12\x16\n" +
 	"\x06inputs\x18\x02 \x03(\tR\x06inputs\x12\x14\n" +

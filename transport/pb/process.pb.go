@@ -2733,10 +2733,12 @@ type PastLife struct {
 	IntactTrace uint64 `protobuf:"varint,12,opt,name=intact_trace,json=intactTrace,proto3" json:"intact_trace,omitempty"`
 	// Its handler continued it as new. It never finished, so its state is running.
 	AsNew bool `protobuf:"varint,13,opt,name=as_new,json=asNew,proto3" json:"as_new,omitempty"`
-	// The start time that a workflow keeps although a rerun has discarded all of its turns, or 0.
+	// The start time that a workflow keeps although a continue has discarded all of its turns, or 0.
 	WorkflowStartedMs uint64 `protobuf:"varint,14,opt,name=workflow_started_ms,json=workflowStartedMs,proto3" json:"workflow_started_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The next generation only finishes an undo, so its workflow may start no call outside a cleanup.
+	UndoOnly      bool `protobuf:"varint,15,opt,name=undo_only,json=undoOnly,proto3" json:"undo_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PastLife) Reset() {
@@ -2865,6 +2867,13 @@ func (x *PastLife) GetWorkflowStartedMs() uint64 {
 		return x.WorkflowStartedMs
 	}
 	return 0
+}
+
+func (x *PastLife) GetUndoOnly() bool {
+	if x != nil {
+		return x.UndoOnly
+	}
+	return false
 }
 
 // ProcessListFilter selects records. An empty one selects running records.
@@ -4481,7 +4490,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x19\n" +
-	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\xb7\x03\n" +
+	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\xd4\x03\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -4498,7 +4507,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x05epoch\x18\v \x01(\x04R\x05epoch\x12!\n" +
 	"\fintact_trace\x18\f \x01(\x04R\vintactTrace\x12\x15\n" +
 	"\x06as_new\x18\r \x01(\bR\x05asNew\x12.\n" +
-	"\x13workflow_started_ms\x18\x0e \x01(\x04R\x11workflowStartedMs\"\xf5\x04\n" +
+	"\x13workflow_started_ms\x18\x0e \x01(\x04R\x11workflowStartedMs\x12\x1b\n" +
+	"\tundo_only\x18\x0f \x01(\bR\bundoOnly\"\xf5\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +

@@ -146,7 +146,9 @@ type BulkSpec struct {
 	// Spreads the changes evenly over this time.
 	OverMs uint64 `protobuf:"varint,6,opt,name=over_ms,json=overMs,proto3" json:"over_ms,omitempty"`
 	// As in Continuation. A process is skipped unless every name matches.
-	Rerun         *Rerun `protobuf:"bytes,7,opt,name=rerun,proto3" json:"rerun,omitempty"`
+	Rerun *Rerun `protobuf:"bytes,7,opt,name=rerun,proto3" json:"rerun,omitempty"`
+	// As in Continuation. It needs storage format 8.
+	Force         bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,6 +230,13 @@ func (x *BulkSpec) GetRerun() *Rerun {
 		return x.Rerun
 	}
 	return nil
+}
+
+func (x *BulkSpec) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 // BulkCount counts the processes that share a reason or cause.
@@ -1325,7 +1334,7 @@ var File_holdfast_v1_registry_bulks_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_bulks_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_bulks.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x19holdfast/v1/process.proto\x1a holdfast/v1/registry_lives.proto\x1a\x16holdfast/v1/work.proto\"\x85\x02\n" +
+	" holdfast/v1/registry_bulks.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x19holdfast/v1/process.proto\x1a holdfast/v1/registry_lives.proto\x1a\x16holdfast/v1/work.proto\"\x9b\x02\n" +
 	"\bBulkSpec\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.holdfast.v1.BulkActionR\x06action\x126\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1e.holdfast.v1.ProcessListFilterR\x06filter\x12\x12\n" +
@@ -1333,7 +1342,8 @@ const file_holdfast_v1_registry_bulks_proto_rawDesc = "" +
 	"\finclude_once\x18\x04 \x01(\bR\vincludeOnce\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x17\n" +
 	"\aover_ms\x18\x06 \x01(\x04R\x06overMs\x12(\n" +
-	"\x05rerun\x18\a \x01(\v2\x12.holdfast.v1.RerunR\x05rerun\"5\n" +
+	"\x05rerun\x18\a \x01(\v2\x12.holdfast.v1.RerunR\x05rerun\x12\x14\n" +
+	"\x05force\x18\b \x01(\bR\x05force\"5\n" +
 	"\tBulkCount\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\"\xe2\x03\n" +

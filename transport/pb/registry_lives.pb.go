@@ -33,7 +33,9 @@ type Continuation struct {
 	IncludeOnce bool   `protobuf:"varint,3,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
 	Reason      string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Only for a workflow. It excludes restart, and any from but "work.end".
-	Rerun         *Rerun `protobuf:"bytes,5,opt,name=rerun,proto3" json:"rerun,omitempty"`
+	Rerun *Rerun `protobuf:"bytes,5,opt,name=rerun,proto3" json:"rerun,omitempty"`
+	// Accept a repair that could resume work which may have been undone, or repeat a finished effect.
+	Force         bool `protobuf:"varint,6,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +103,13 @@ func (x *Continuation) GetRerun() *Rerun {
 		return x.Rerun
 	}
 	return nil
+}
+
+func (x *Continuation) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 // Rerun withdraws failures that a workflow has handled, in addition to those that ended it. All other
@@ -864,13 +873,14 @@ var File_holdfast_v1_registry_lives_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_lives_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_lives.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/event.proto\x1a\x19holdfast/v1/process.proto\"\xa1\x01\n" +
+	" holdfast/v1/registry_lives.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/event.proto\x1a\x19holdfast/v1/process.proto\"\xb7\x01\n" +
 	"\fContinuation\x12\x18\n" +
 	"\arestart\x18\x01 \x01(\bR\arestart\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12!\n" +
 	"\finclude_once\x18\x03 \x01(\bR\vincludeOnce\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12(\n" +
-	"\x05rerun\x18\x05 \x01(\v2\x12.holdfast.v1.RerunR\x05rerun\"\x1d\n" +
+	"\x05rerun\x18\x05 \x01(\v2\x12.holdfast.v1.RerunR\x05rerun\x12\x14\n" +
+	"\x05force\x18\x06 \x01(\bR\x05force\"\x1d\n" +
 	"\x05Rerun\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\x88\x02\n" +
 	"\x0fContinuePreview\x12\x12\n" +

@@ -561,6 +561,7 @@ func fillBulkSpec(out *pb.BulkSpec, in *registry.BulkSpec) {
 	out.Reason = in.Reason
 	out.OverMs = in.OverMs
 	out.Rerun = pointer(in.Rerun, rerunToPB)
+	out.Force = in.Force
 }
 
 func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
@@ -575,6 +576,7 @@ func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
 		Reason:      m.Reason,
 		OverMs:      m.OverMs,
 		Rerun:       optional(d, m.Rerun, "rerun", (*decoder).rerun),
+		Force:       m.Force,
 	}
 }
 
@@ -714,6 +716,7 @@ func fillContinuation(out *pb.Continuation, in *registry.Continuation) {
 	out.IncludeOnce = in.IncludeOnce
 	out.Reason = in.Reason
 	out.Rerun = pointer(in.Rerun, rerunToPB)
+	out.Force = in.Force
 }
 
 func (d *decoder) continuation(m *pb.Continuation) registry.Continuation {
@@ -726,6 +729,7 @@ func (d *decoder) continuation(m *pb.Continuation) registry.Continuation {
 		IncludeOnce: m.IncludeOnce,
 		Reason:      m.Reason,
 		Rerun:       optional(d, m.Rerun, "rerun", (*decoder).rerun),
+		Force:       m.Force,
 	}
 }
 
@@ -2340,6 +2344,7 @@ func fillPastLife(out *pb.PastLife, in *registry.PastLife) {
 	out.IntactTrace = in.IntactTrace
 	out.AsNew = in.AsNew
 	out.WorkflowStartedMs = in.WorkflowStartedMs
+	out.UndoOnly = in.UndoOnly
 }
 
 func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
@@ -2361,6 +2366,7 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 		IntactTrace:       m.IntactTrace,
 		AsNew:             m.AsNew,
 		WorkflowStartedMs: m.WorkflowStartedMs,
+		UndoOnly:          m.UndoOnly,
 	}
 }
 

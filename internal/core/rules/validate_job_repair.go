@@ -63,7 +63,7 @@ func QuoteNames(names []string) string {
 
 // ContinuationOf returns the options with which a bulk operation continues each process.
 func ContinuationOf(spec registry.BulkSpec) registry.Continuation {
-	return registry.Continuation{Restart: spec.Action == registry.BulkRestart, From: spec.From, Rerun: spec.Rerun, IncludeOnce: spec.IncludeOnce, Reason: spec.Reason}
+	return registry.Continuation{Restart: spec.Action == registry.BulkRestart, From: spec.From, Rerun: spec.Rerun, IncludeOnce: spec.IncludeOnce, Reason: spec.Reason, Force: spec.Force}
 }
 
 // ValidateBulk checks the spec of a bulk operation. Spec A33.
@@ -82,8 +82,8 @@ func ValidateBulk(spec registry.BulkSpec) error {
 		return invalid("filter.status", "%s applies only to failed, cancelled or abandoned processes, but the filter selects %s ones", spec.Action, f.Status)
 	case !continues && (ofEnded || f.EndedSinceMs > 0 || f.EndedUntilMs > 0):
 		return invalid("filter.status", "%s applies only to unfinished processes, but the filter selects finished ones", spec.Action)
-	case !continues && (spec.From != "" || spec.Rerun != nil || spec.IncludeOnce):
-		return invalid("action", "from, rerun and include_once do not apply to %s: omit them", spec.Action)
+	case !continues && (spec.From != "" || spec.Rerun != nil || spec.IncludeOnce || spec.Force):
+		return invalid("action", "from, rerun, include_once and force do not apply to %s: omit them", spec.Action)
 	case DescribeBulk(registry.BulkSpec{Filter: f}) == "":
 		return invalid("filter", "the filter is empty, and would %s all processes: name a kind, a label, a code or a time", spec.Action)
 	}
@@ -125,6 +125,7 @@ func DescribeBulk(spec registry.BulkSpec) string {
 		add(true, "rerun %s", QuoteNames(spec.Rerun.Names))
 	}
 	add(spec.IncludeOnce, "with jobs that start once")
+	add(spec.Force, "forced")
 	add(spec.OverMs > 0, "spread over %v", time.Duration(spec.OverMs)*time.Millisecond)
 	return strings.Join(parts, ", ")
 }

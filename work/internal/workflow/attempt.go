@@ -221,6 +221,9 @@ func (a *Attempt) proceed(plan *agenda) error {
 		}
 	}
 	for _, run := range plan.startable {
+		if err := a.checkUndoOnly(run.call); err != nil {
+			return a.live.stop(err)
+		}
 		a.launch(run)
 	}
 	a.allowCommit()

@@ -112,6 +112,11 @@ func (w *Workflow) Record(c *Call, start journal.Write) {
 		}
 		w.newChildren++
 	}
+	if c.Kind == journal.KindSpawn || c.Kind == journal.KindQuestion {
+		if err := w.attempt().checkUndoOnly(c); err != nil && !w.rehearses {
+			w.Fail(err)
+		}
+	}
 	w.attempt().addDigests(start.Entry, c)
 	w.records = append(w.records, start)
 }

@@ -164,6 +164,7 @@ func (a *Attempt) settle(run *Execution) *journal.Entry {
 	entry := run.entry
 	entry.Settlement = run.body.Settle()
 	entry.Run = run.permit.Run
+	entry.Cleanup = run.call.CleansUp
 	if entry.Kind != journal.KindRetry {
 		a.addDigests(entry, run.call)
 	}
@@ -211,6 +212,7 @@ func (a *Attempt) recordInterruption(run *Execution) {
 	}
 	entry := &journal.Entry{Kind: journal.KindInterrupted, Path: c.Path, Error: &journal.Error{Code: rules.FailureInterrupted, Message: message}}
 	entry.Turn, entry.Once = c.endedTurn, began && c.Permit.Once
+	entry.Cleanup = c.CleansUp
 	a.live.records = append(a.live.records, journal.Write{Entry: entry})
 }
 

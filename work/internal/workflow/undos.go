@@ -10,9 +10,19 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
-// This file keeps the undo of a canceled job from overtaking a function that was given up. Spec 17.6.
+// This file keeps undos apart from other work. The undo of a canceled job must not overtake a function
+// that was given up, and a repair that finishes an undo must not resume the job. Spec 17.5 and 17.6.
 
 const maxUndoWaitMs = 60_000
+
+// checkUndoOnly rejects a call that is about to start in a generation which may only finish an undo.
+func (a *Attempt) checkUndoOnly(c *Call) error {
+	if c.CleansUp || a.OnlyReplays || !journal.LastContinue(a.Job).UndoOnly {
+		return nil
+	}
+	return jobs.Fatal(rules.FailureInvalidStep, "this repair only finishes an undo, so the workflow was stopped before %q, which is outside a cleanup. "+
+		"To do the job's work again, restart it. Only if that call is safe after the undo, continue the job with --force", c.Path.String())
+}
 
 // updateUndoHold sets undosHeldUntil.
 func (a *Attempt) updateUndoHold() {
