@@ -17,11 +17,7 @@ type answerCheck struct {
 	typ reflect.Type
 	// schema replaces the one that is derived from the type.
 	schema registry.JSON
-	// lenient is for calls whose callers may rely on zero values for omitted fields. A strict job ignores it.
-	lenient bool
 }
-
-func (a answerCheck) rejects(c *baseCall) bool { return !a.lenient || rules.Strict(&c.attempt.Process) }
 
 // checkType reports a type with a field that no answer can set.
 func (a answerCheck) checkType() error {
@@ -37,9 +33,6 @@ func (a answerCheck) checkType() error {
 func (a answerCheck) check(c *baseCall, path journal.Path, offer *journal.Entry) error {
 	if !c.named && c.handler.replay.MovedPast(offer) { // an earlier attempt has acted on it
 		return nil
-	}
-	if !c.named && valuecheck.GeneratedIn(a.typ, offer.Answer()) != nil { // named calls check what they have recorded
-		c.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("the answer to question %q %s", path, valuecheck.GeneratedProblem))
 	}
 	answer, err := jsontext.Decode(offer.Answer(), registry.MaxJSONDepth)
 	if err != nil {
@@ -62,11 +55,5 @@ func (a answerCheck) check(c *baseCall, path journal.Path, offer *journal.Entry)
 	if unsent != "" && err == nil { // the UnmarshalJSON may mean it to be optional
 		c.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %s", path, unsent))
 	}
-	if a.rejects(c) {
-		return err
-	}
-	if err = errors.Join(err, a.checkType()); err != nil {
-		c.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("question %q got a zero value that is not in its answer: %v", path, err))
-	}
-	return nil
+	return err
 }

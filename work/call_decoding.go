@@ -27,11 +27,7 @@ func (c *baseCall) decodeResult(t reflect.Type, entry *journal.Entry) (any, erro
 		return value, err
 	}
 	var renamed *valuecheck.Renaming
-	c.attempt.Journal.Unlocked(func() {
-		if valuecheck.HasUnknownFields(t, text) {
-			renamed = valuecheck.RenamingIn(t, text, valuecheck.Field.IsAlwaysEncoded)
-		}
-	})
+	c.attempt.Journal.Unlocked(func() { renamed = valuecheck.RenamingIn(t, text, valuecheck.Field.IsAlwaysEncoded) })
 	if err := c.checkRenaming(cmp.Or(entry.Name, entry.Path.String()), renamed); err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func (s *stepFunction) checkKeyIsCurrent() {
 		"call work.IdempotencyKey in the function of each step, with the context that it received", s.path)
 	// Only the stack shows that the key serves another step. A goroutine that works for later steps looks like a
 	// harmless one that its step has left behind, such as the loser of a hedged request.
-	if inspectStack().steps == 0 || !rules.Strict(&h.attempt.Process) {
+	if inspectStack().steps == 0 {
 		h.attempt.Warn(rules.WarningStaleKey, message)
 		return
 	}

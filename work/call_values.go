@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -14,7 +15,7 @@ import (
 
 // This file decides what the findings of package valuecheck mean for a job: a warning or a failure.
 
-// encodeResult returns an error if a result must not be stored, and warns if it loses something.
+// encodeResult returns an error if a result must not be stored, and warns if it may change.
 func (c *baseCall) encodeResult(s *stepFunction, value any, declared reflect.Type) (text registry.JSON, err error) {
 	var altered *valuecheck.Alteration
 	c.attempt.Journal.Unlocked(func() {
@@ -22,24 +23,18 @@ func (c *baseCall) encodeResult(s *stepFunction, value any, declared reflect.Typ
 			altered = valuecheck.AlterationOf("result", value, declared, text)
 		}
 	})
-	if altered == nil {
-		return text, err
-	}
-	if !s.transactional {
-		altered.Wrong = false // the step's effect has happened, and only a transaction can be rolled back
-	}
-	if err := c.handler.tolerate(fmt.Sprintf("the result of step %q", s.path), altered); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	return text, nil
+	return text, c.handler.tolerate(fmt.Sprintf("the result of step %q", s.path), altered)
 }
 
-// tolerate warns of an alteration, if there is one, or returns an error if that is not enough.
+// tolerate warns of an alteration, if there is one, or returns an error if data is lost.
 func (h *handlerRun) tolerate(subject string, altered *valuecheck.Alteration) error {
 	switch {
 	case altered == nil:
 		return nil
-	case altered.Wrong || rules.Strict(&h.attempt.Process) && !altered.Doubtful:
+	case !altered.Doubtful:
 		return errors.New(altered.What)
 	}
 	h.attempt.Warn(rules.WarningValueChanged, fmt.Sprintf("%s changes when it is stored: %s", subject, altered.What))
@@ -50,32 +45,41 @@ func (h *handlerRun) tolerate(subject string, altered *valuecheck.Alteration) er
 // get the float64 of [encoding/json].
 func decodeInput[In any](a *attempt, text registry.JSON) (in In, err error) {
 	t := reflect.TypeFor[In]()
-	generated := valuecheck.GeneratedIn(t, text) // first, because an UnmarshalJSON may change text
-	var rounded string
+	// The checks come first, because an UnmarshalJSON may change text.
+	generated := valuecheck.GeneratedIn(t, text)
+	if renamed := valuecheck.RenamingIn(t, text, valuecheck.Field.IsRequired); renamed != nil {
+		return in, errors.New(renamed.Describe("the input") + renamingAdvice)
+	}
 	if valuecheck.TraitsOf(t).HoldsInterface && a.engine.declaresVersion() {
 		err = valuecheck.DecodeExactly(text, &in)
 	} else {
-		rounded = valuecheck.RoundingIn(t, text)
+		rounded := valuecheck.RoundingIn(t, text)
+		if problem := "the input " + rounded + ", or give the handler a version"; rounded != "" && !a.accepts(problem) {
+			return in, errors.New(problem)
+		}
 		err = json.Unmarshal(text, &in)
 	}
 	if err != nil {
 		return in, fmt.Errorf("cannot decode input into %T: %w", in, err)
 	}
+	if generated == nil {
+		return in, nil
+	}
 	a.Journal.Lock()
 	defer a.Journal.Unlock()
-	a.suspectRenaming("the input", t, text)
-	if rounded != "" || generated != nil { // a warning is an entry of the journal
-		if err := a.ReadJournal(a.Lease.Context(), 1); err != nil {
-			return in, err
-		}
-	}
-	if rounded != "" {
-		a.Warn(rules.WarningValueChanged, "the input "+rounded+", or give the handler a version")
+	if err := a.ReadJournal(a.Lease.Context(), 1); err != nil { // a warning is an entry of the journal
+		return in, err
 	}
 	return in, a.tolerateGenerated("the input", generated)
 }
 
-// checkGenerated ends the attempt of a strict job if a replay would decode text to another value.
+// accepts reports whether a replay may proceed despite a problem: an operator has said so, or the job has
+// proceeded before, with that warning.
+func (a *attempt) accepts(problem string) bool {
+	return a.Process.Runs.Lenient || slices.Contains(a.Process.Runs.Warnings, problem)
+}
+
+// checkGenerated ends the attempt if a replay would decode text to another value.
 func (c *baseCall) checkGenerated(t reflect.Type, subject string, text registry.JSON) error {
 	if !valuecheck.TraitsOf(t).EncodesItself {
 		return nil
@@ -98,36 +102,11 @@ func (a *attempt) tolerateGenerated(subject string, generated *valuecheck.Change
 		subject += " at " + generated.At
 	}
 	message := subject + " " + valuecheck.GeneratedProblem
-	if generated.Certain && rules.Strict(&a.Process) {
+	if generated.Certain && !a.accepts(message) {
 		return Fail(FailureOutput, errors.New(message))
 	}
 	a.Warn(rules.WarningValueChanged, message)
 	return nil
-}
-
-// checkedSuccess returns the output for a handler's result, which is a failure if a strict job would
-// lose data.
-func (h *handlerRun) checkedSuccess(value any) (registry.ProcessAwaitOutput, error) {
-	output := success(value)
-	if output.Kind != registry.OutputSuccess {
-		return output, nil
-	}
-	altered := valuecheck.AlterationOfText("result", value, output.Value)
-	if altered == nil {
-		altered = valuecheck.LossOf("result", value)
-	}
-	if altered == nil {
-		return output, nil
-	}
-	h.attempt.Journal.Lock()
-	defer h.attempt.Journal.Unlock()
-	if err := h.attempt.ReadJournal(h.attempt.Lease.Context(), 1); err != nil { // a warning is an entry of the journal
-		return registry.ProcessAwaitOutput{}, err
-	}
-	if err := h.tolerate("the handler's result", altered); err != nil {
-		return journal.Failed(FailureOutput, "the handler's result cannot be stored: "+err.Error()), nil
-	}
-	return output, nil
 }
 
 // checkRenaming handles a renaming in a step's result. The step's own type has written that, so the type
@@ -138,7 +117,7 @@ func (c *baseCall) checkRenaming(step string, renamed *valuecheck.Renaming) erro
 	}
 	message := renamed.Describe(fmt.Sprintf("the recorded result of step %q", step)) +
 		": keep the old JSON name, or declare both fields until these jobs have finished"
-	if rules.Strict(&c.attempt.Process) {
+	if !c.attempt.accepts(message) {
 		return c.end(Code(FailureStepChanged, errors.New(message)))
 	}
 	c.attempt.reportRenaming(message)
@@ -146,14 +125,16 @@ func (c *baseCall) checkRenaming(step string, renamed *valuecheck.Renaming) erro
 	return nil
 }
 
-// suspectRenaming looks for a renaming in a value that other code has written. That code may always have
+const renamingAdvice = ": if it was renamed, keep the old JSON name; if it is optional, tag it omitzero"
+
+// suspectRenaming looks for a renaming in a value that the job has received. The sender may always have
 // sent other fields, so only a deploy check and a replay test report it. It expects the journal's lock.
 func (a *attempt) suspectRenaming(subject string, t reflect.Type, text registry.JSON) {
 	if !a.OnlyReplays {
 		return
 	}
 	if renamed := valuecheck.RenamingIn(t, text, valuecheck.Field.IsRequired); renamed != nil {
-		a.reportRenaming(renamed.Describe(subject) + ": if it was renamed, keep the old JSON name; if it is optional, tag it omitzero")
+		a.reportRenaming(renamed.Describe(subject) + renamingAdvice)
 	}
 }
 

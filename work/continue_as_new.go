@@ -13,7 +13,7 @@ var ErrContinueAsNew = errors.New("job continues as new")
 
 // ContinueAsNew starts the job over with the given input and an empty journal, which keeps a job that
 // never ends cheap: see [ShouldContinueAsNew]. Return its error. In a workflow, a call that succeeds does
-// not return, and the calls in deferred functions do nothing. The other branches are canceled, and can
+// not return, and a call in a deferred function fails the job. The other branches are canceled, and can
 // clean up first.
 //
 // The job keeps its ID, options, keys, budget, streams and unread signals, and callers keep waiting for its

@@ -156,7 +156,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		var value any
 		if value, err = fn(ctx); err != nil {
 			chain = chainOf(err)
-		} else if text, err = journal.Marshal(value); err != nil {
+		} else if text, err = encodeWhole("result", value); err != nil {
 			err = c.run.unstorableResult(name, err)
 		}
 	})

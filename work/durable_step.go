@@ -18,10 +18,10 @@ import (
 // add the item's ID to the name, or use [Scope]. fn makes no durable calls of its own. To run steps in
 // parallel, use [Go] or [Map].
 //
-// The value is stored as JSON, and Do returns what decodes from that, on the first run too. Unexported
-// fields are lost, and a number in an interface value is a [json.Number]. Any other change, such as
-// from invalid UTF-8, fails a strict job with [FailureOutput], and is a warning in others. A value over
-// [registry.MaxJSONBytes] goes to the cluster's value store, up to [registry.MaxValueBytes].
+// The value is stored as JSON, and Do returns what decodes from that, on the first run too. A number in
+// an interface value is a [json.Number]. A value that would lose data, as in an unexported field or
+// invalid UTF-8, fails the job with [FailureOutput]. A value over [registry.MaxJSONBytes] goes to
+// the cluster's value store, up to [registry.MaxValueBytes].
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
 // using up the job's attempts. fn can return [Fail], [Code], [Retry] and [Snooze]. A final failure

@@ -117,14 +117,14 @@ func TestDo_ReturnsTheDecodedStoredValue(t *testing.T) {
 	type quote struct {
 		Extra map[string]any
 		HTML  string
-		cents int
+		Cents int `json:"-"`
 	}
 	page := strings.Repeat("<a>b</a>", 100_000)
 	play(t, func(ctx context.Context, s script) (any, error) {
 		q, err := work.Do(ctx, s.run, "quote", func(context.Context) (quote, error) {
 			return quote{map[string]any{"account": int64(9007199254740993)}, page, 250}, nil
 		})
-		s.note(fmt.Sprint(q.Extra["account"], ",", q.HTML == page, ",", q.cents))
+		s.note(fmt.Sprint(q.Extra["account"], ",", q.HTML == page, ",", q.Cents))
 		return nil, errors.Join(err, s.nap(ctx))
 	}, func(s *scenario) {
 		s.completes("<nil>")

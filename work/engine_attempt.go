@@ -79,7 +79,7 @@ func (r *plainRun) callHandler(ctx context.Context, p *pass) (registry.ProcessAw
 		probeError(err)
 		return registry.ProcessAwaitOutput{}, err
 	}
-	return p.checkedSuccess(value)
+	return success(value), nil
 }
 
 // followSuspension is called when the attempt is over.

@@ -19,6 +19,10 @@ func (r *plainRun) question(ctx context.Context, name string, within time.Durati
 	ctx = unwatched(ctx)
 	f := new(plainFuture)
 	stored, invalid := prompt.encode()
+	var loss error
+	if invalid == nil {
+		loss = checkLoss("payload", prompt.Payload)
+	}
 	// current is the latest round that has been opened.
 	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
@@ -50,6 +54,9 @@ func (r *plainRun) question(ctx context.Context, name string, within time.Durati
 	}
 	f.verify = func(c *call, _ *journal.Entry) error { return c.checkPayload(f.path, stored.Payload) }
 	return f.create(ctx, r, name, journal.KindQuestion, func(c *call) (err error) {
+		if c.replay.Round(f.path, 1) == nil {
+			invalid = cmp.Or(invalid, loss)
+		}
 		if err := cmp.Or(rules.ValidatePresent("send", prompt.Send), invalid); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
 		}
@@ -84,7 +91,10 @@ func (c *call) awaitAnswer(ctx context.Context, r round, answers answerCheck, op
 				err = answers.check(&c.baseCall, r.path, p.Offer)
 			}
 			if err == nil {
-				return p.Outcome, answer, nil
+				if !c.named && !c.replay.MovedPast(p.Offer) { // named calls check what they have recorded
+					err = c.checkGenerated(answers.typ, fmt.Sprintf("the answer to question %q", r.path), p.Offer.Answer())
+				}
+				return p.Outcome, answer, err
 			}
 			err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode the answer to question %q into %T: %w", r.path, reflect.Zero(answers.typ).Interface(), err))
 		}
@@ -124,11 +134,7 @@ func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, a
 	if stored.Schema == nil {
 		stored.Schema = valuecheck.SchemaOf(answers.typ)
 	}
-	err := stored.Check()
-	if err == nil && answers.rejects(&c.baseCall) {
-		err = answers.checkType()
-	}
-	if err != nil {
+	if err := cmp.Or(stored.Check(), answers.checkType()); err != nil {
 		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", r.path, err)))
 	}
 	if err := c.checkEnforced(stored); err != nil {

@@ -212,8 +212,8 @@ func success(value any) registry.ProcessAwaitOutput {
 	text, ok := value.(registry.JSON)
 	if !ok || text == nil {
 		var err error
-		if text, err = journal.Marshal(value); err != nil {
-			return journal.Failed(FailureOutput, fmt.Sprintf("cannot encode the handler's result as JSON: %v", err))
+		if text, err = encodeWhole("result", value); err != nil {
+			return journal.Failed(FailureOutput, fmt.Sprintf("the handler's result cannot be stored: %v", err))
 		}
 	}
 	return registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: text}

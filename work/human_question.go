@@ -32,14 +32,14 @@ var ErrQuestionClosed = jobs.ErrQuestionClosed
 // deadline stays.
 //
 // Null does not decode into a bool or a number, and nor does an answer that omits a field, unless that is a
-// pointer or has omitempty or omitzero. A plain job that is not strict gets the zero value, and a warning.
+// pointer or has omitempty or omitzero.
 //
 // The question is also listed by [Questions] and in the console. [QuestionWith] gives it a title and a payload.
 //
 // In a workflow, the call does not wait for send, and the question is closed when ctx is done.
 // In a plain job, it returns after send.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
-	return question[T](ctx, run, name, within, Prompt{Send: send}, answerCheck{typ: reflect.TypeFor[T](), lenient: true})
+	return question[T](ctx, run, name, within, Prompt{Send: send}, answerCheck{typ: reflect.TypeFor[T]()})
 }
 
 // QuestionWith is [Question] with what a person needs to decide in the console's inbox:
@@ -73,7 +73,7 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 // [registry.ErrPermissionDenied] if the caller is not one of its approvers. For a finished job,
 // [registry.RoleApprover] gets [ErrQuestionClosed].
 func Answer(ctx context.Context, r registry.Registry, id string, number uint64, value any) error {
-	text, err := encode("value", value)
+	text, err := encodeWhole("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"reflect"
 	"time"
 
@@ -231,6 +230,8 @@ func (f *Failure) Error() string {
 // Await blocks until a job has finished, and returns its result decoded into T. Only ctx limits the
 // wait. Inside a handler, use [Spawn] or [AwaitChild], which do not hold a worker.
 //
+// A number in an interface value is a float64, and an integer that this would round is an error.
+//
 // Errors: [*Failure] if the job did not succeed, [registry.ErrNotFound].
 func Await[T any](ctx context.Context, r registry.Registry, id string) (T, error) {
 	output, large, err := awaitEnd(ctx, r, id)
@@ -273,7 +274,7 @@ func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 		return value, fmt.Errorf("cannot decode the result of job `%s` into %T: %w", id, value, err)
 	}
 	if rounded := valuecheck.RoundingIn(reflect.TypeFor[T](), output.Value); rounded != "" {
-		slog.Warn("the result "+rounded, "job", id, "code", rules.WarningValueChanged)
+		return *new(T), fmt.Errorf("the result of job `%s` %s, or use json.RawMessage", id, rounded)
 	}
 	return value, nil
 }
@@ -360,7 +361,7 @@ func poll(ctx context.Context, look func() (end bool, err error)) error {
 //
 // Errors: [registry.ErrNotFound], and [registry.ErrTerminal] if the job has finished.
 func Signal(ctx context.Context, r registry.Registry, id, name string, value any) error {
-	text, err := encode("value", value)
+	text, err := encodeWhole("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("name", name), err); err != nil {
 		return err
 	}

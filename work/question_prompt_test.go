@@ -314,16 +314,11 @@ func TestQuestion_AsksAgainAfterAnOmission(t *testing.T) {
 		s.completes("map[Approved:false cents:0 parts:[<nil>] quoted:1]")
 	}
 	play(t, asking[approval](work.Prompt{}), test)
-	playStrict(t, askingWithoutPrompt[approval], test)
+	playBoth(t, askingWithoutPrompt[approval], test)
 }
 
 func TestQuestion_NullIsNotFalse(t *testing.T) {
-	play(t, askingWithoutPrompt[bool], func(s *scenario) {
-		check(t, s.answer(s.question().Number, nil))
-		s.completes("false")
-		s.warns("the answer is null")
-	})
-	playStrict(t, askingWithoutPrompt[bool], func(s *scenario) {
+	playBoth(t, askingWithoutPrompt[bool], func(s *scenario) {
 		check(t, s.answer(s.question().Number, nil))
 		check(t, s.answer(s.question().Number, true))
 		s.completes("true")
@@ -331,14 +326,6 @@ func TestQuestion_NullIsNotFalse(t *testing.T) {
 	playBoth(t, askingWithoutPrompt[struct{}], func(s *scenario) {
 		check(t, s.answer(s.question().Number, nil))
 		s.completes("map[]")
-	})
-}
-
-func TestQuestion_ALenientJobIsWarnedOfAnOmission(t *testing.T) {
-	play(t, askingWithoutPrompt[refund], func(s *scenario) {
-		check(t, s.answer(s.question().Number, struct{}{}))
-		s.completes("map[cents:0]")
-		s.warns("answer.cents is missing")
 	})
 }
 
@@ -352,11 +339,10 @@ func TestAsk_ReplaysItsSkippedAndIncompleteAnswers(t *testing.T) {
 		approved, err := work.Ask[bool](ctx, s.run, "approve", time.Hour, send)
 		return []any{amount.Cents, approved}, err
 	}, func(s *scenario) {
-		for _, answer := range []any{struct{}{}, "yes", true} {
+		for _, answer := range []any{struct{}{}, refund{5}, "yes", true} {
 			check(t, s.answer(s.question().Number, answer))
 		}
-		s.completes("[0 true]")
-		s.warns("answer.cents is missing")
+		s.completes("[5 true]")
 	})
 }
 
@@ -379,9 +365,7 @@ func TestQuestion_DuplicateJSONNames(t *testing.T) {
 		s.fails(work.FailureInvalidStep, `have the JSON name "Approved"`)
 	})
 	play(t, askingWithoutPrompt[ambiguous], func(s *scenario) {
-		check(t, s.answer(s.question().Number, manager{true}))
-		s.completes("map[]")
-		s.warns(`have the JSON name "Approved"`)
+		s.fails(work.FailureInvalidStep, `have the JSON name "Approved"`)
 	})
 
 	type resolved struct {

@@ -115,7 +115,7 @@ func TestIdempotencyKey_OfAFinishedStep(t *testing.T) {
 	t.Run("in a later step", func(t *testing.T) { playStrict(t, pay(asIs, work.IdempotencyKey), fails) })
 	t.Run("in a goroutine", func(t *testing.T) { playStrict(t, pay(context.WithoutCancel, inGoroutine), warns) })
 	t.Run("in a canceled goroutine", func(t *testing.T) { playStrict(t, pay(asIs, inGoroutine), warns) })
-	t.Run("lenient", func(t *testing.T) { play(t, pay(asIs, work.IdempotencyKey), warns) })
+	t.Run("without a version", func(t *testing.T) { play(t, pay(asIs, work.IdempotencyKey), fails) })
 }
 
 func TestIdempotencyKey_InAGoroutineThatOutlivesTheRetryOfItsStep(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work/internal/leasing"
 )
@@ -66,9 +65,9 @@ func (r *Run) Lease() *client.Lease { return r.current().Lease }
 // [registry.MaxEventsPerProcess], and waits while the cluster's state is full. If the value can never be
 // stored, the error is non-retryable, and a handler that returns it fails the job with [FailureOutput].
 func (r *Run) Progress(value any) error {
-	payload, err := journal.Marshal(value)
+	payload, err := encodeWhole("progress", value)
 	if err != nil {
-		return Fail(FailureOutput, fmt.Errorf("cannot encode progress as JSON: %w", err))
+		return Fail(FailureOutput, fmt.Errorf("the progress cannot be stored: %w", err))
 	}
 	if r.current().engine.defersProgress(payload) {
 		return nil

@@ -21,7 +21,7 @@ import (
 //
 // Errors: those of [registry.Conversations.SignalOrRegister].
 func SignalOrSubmit(ctx context.Context, r registry.Conversations, kind, key string, input any, name string, value any, opts ...Option) (Job, error) {
-	text, valueErr := encode("value", value)
+	text, valueErr := encodeWhole("value", value)
 	registration, err := newRegistration(kind, input, append([]Option{Unique(key)}, opts...))
 	if err = cmp.Or(present(ctx, "registry", r), err, rules.ValidateUTF8("name", name), valueErr); err != nil {
 		return Job{}, err

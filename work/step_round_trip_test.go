@@ -27,6 +27,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
@@ -121,6 +122,19 @@ type cached struct {
 	cache map[string]int
 }
 
+// login omits an exported field.
+type login struct{ User, Password string }
+
+func (l login) MarshalJSON() ([]byte, error) { return json.Marshal(map[string]string{"User": l.User}) }
+
+type (
+	stringSet struct{ members map[string]bool }
+	quote     struct {
+		Item  string
+		cents *int
+	}
+)
+
 const longID = 616581622363398142
 
 type panicsInDecoding struct{}
@@ -165,8 +179,8 @@ func TestRoundTrip_OfResults(t *testing.T) {
 	for _, test := range []struct {
 		value any
 		// at is the place of the change, if there is one.
-		at              string
-		wrong, doubtful bool
+		at       string
+		doubtful bool
 	}{
 		{value: "a genuine \ufffd, and the text \\ufffd"},
 		{value: time.Now()},
@@ -182,7 +196,10 @@ func TestRoundTrip_OfResults(t *testing.T) {
 		{value: struct{ Raw json.RawMessage }{}},
 		{value: map[time.Time]netip.Addr{time.Now(): netip.IPv6Loopback()}},
 		{value: map[string]any{"a": []any{longID, 1.0, nil, time.Now(), manyInts, message, warm, writeOnly{5}, buyer{"1", "b"}}}},
-		{value: namedBuyer{hidden: 1}, at: "result.hidden is unexported", doubtful: true},
+		{value: namedBuyer{hidden: 1}, at: "result.hidden is unexported"},
+		{value: stringSet{map[string]bool{"a": true}}, at: "result.members"},
+		{value: quote{"tea", new(250)}, at: "result.cents"},
+		{value: login{"ann", "secret"}, at: "result.Password"},
 		{value: time.Now().In(newYork), at: "result keeps only the offset", doubtful: true},
 		{value: withDefaults{}, at: "result.Port", doubtful: true},
 		{value: []nullable{{}}, at: "result[0].Present", doubtful: true},
@@ -210,15 +227,15 @@ func TestRoundTrip_OfResults(t *testing.T) {
 		{value: []deal{{buyer{"1", "b"}, seller{"2"}}}, at: "result[0].buyer.ID"},
 		{value: map[int]*timedNote{1: {time.Now(), "text"}}, at: "result[…].Text"},
 		{value: writeOnly{5}, at: "result"},
-		{value: struct{ Prices []cents }{[]cents{500}}, at: "result.Prices[0]", wrong: true},
+		{value: struct{ Prices []cents }{[]cents{500}}, at: "result.Prices[0]"},
 	} {
 		text, err := journal.Marshal(test.value)
 		if err != nil {
 			t.Fatal(err)
 		}
 		altered := valuecheck.AlterationOf("result", test.value, reflect.TypeOf(test.value), text)
-		if (altered != nil) != (test.at != "") || altered != nil && (!strings.HasPrefix(altered.What, test.at) || altered.Wrong != test.wrong || altered.Doubtful != test.doubtful) {
-			t.Errorf("%#v: got %+v, want a change at %q, wrong: %t, doubtful: %t", test.value, altered, test.at, test.wrong, test.doubtful)
+		if (altered != nil) != (test.at != "") || altered != nil && (!strings.HasPrefix(altered.What, test.at) || altered.Doubtful != test.doubtful) {
+			t.Errorf("%#v: got %+v, want a change at %q, doubtful: %t", test.value, altered, test.at, test.doubtful)
 		}
 	}
 }
@@ -243,7 +260,7 @@ func finishedJobWith[In any](t *testing.T, newRegistry func() Registry, strict b
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := Submit(ctx, r, "job", input, ID("j"))
+		_, err := Submit(ctx, r, "job", input, ID("j"), Attempts(3))
 		if err == nil {
 			err = w.Run(ctx)
 		}
@@ -271,39 +288,28 @@ func wantOutcome(t *testing.T, job registry.ProcessRecord, code, warning string)
 	}
 }
 
-func TestRoundTrip_ThatLosesAFieldFailsOnlyAStrictJob(t *testing.T) {
-	lossy := stepReturning(timedNote{Text: "text"})
-	wantOutcome(t, finishedJob(t, true, lossy), FailureOutput, "")
-	wantOutcome(t, finishedJob(t, false, lossy), "", `step "make" changes when it is stored: result.Text`)
-}
-
-func TestRoundTrip_ThatChangesANumberFailsOnlyAStrictJob(t *testing.T) {
-	wantOutcome(t, finishedJob(t, true, stepReturning(cents(500))), FailureOutput, "")
-	wantOutcome(t, finishedJob(t, true, stepReturning[any](cents(500))), "", "")
-
-	var seen []cents
-	job := finishedJob(t, false, func(ctx context.Context, run *Run, _ any) (any, error) {
-		price, err := Do(ctx, run, "price", func(context.Context) (cents, error) { return 5, nil })
-		if err != nil {
-			return nil, err
-		}
-		seen = append(seen, price)
-		return Timer(ctx, run, "nap", 25*time.Second).Await(ctx)
-	})
-	wantOutcome(t, job, "", `step "price" changes when it is stored`)
-	if want := []cents{500, 500}; !slices.Equal(seen, want) {
-		t.Errorf("the first run and the replay got %v, want %v", seen, want)
-	}
-}
-
-func TestRoundTrip_OfAValueWithoutJSONFailsEveryJob(t *testing.T) {
+// wantRejection checks that a handler fails with or without a version, and that the message has a part.
+func wantRejection(t *testing.T, handler func(context.Context, *Run, any) (any, error), code, part string) {
+	t.Helper()
 	for _, strict := range []bool{false, true} {
-		wantOutcome(t, finishedJob(t, strict, stepReturning(math.NaN())), FailureOutput, "")
+		job := finishedJob(t, strict, handler)
+		wantOutcome(t, job, code, "")
+		if message := job.Status.AwaitOutput.Message; !strings.Contains(message, part) {
+			t.Errorf("%q lacks %q", message, part)
+		}
 	}
+}
+
+func TestRoundTrip_ThatLosesDataFailsEveryJob(t *testing.T) {
+	wantRejection(t, stepReturning(timedNote{Text: "text"}), FailureOutput, "result.Text")
+	wantRejection(t, stepReturning(namedBuyer{hidden: 500}), FailureOutput, "result.hidden is unexported")
+	wantRejection(t, stepReturning(cents(500)), FailureOutput, "decodes to another value")
+	wantRejection(t, stepReturning(math.NaN()), FailureOutput, "NaN")
+	wantOutcome(t, finishedJob(t, true, stepReturning[any](cents(500))), "", "")
 }
 
 func TestRoundTrip_ThatMayBeIntendedIsOnlyAWarning(t *testing.T) {
-	wantOutcome(t, finishedJob(t, true, stepReturning(namedBuyer{hidden: 500})), "", "result.hidden is unexported")
+	wantOutcome(t, finishedJob(t, true, stepReturning(withDefaults{})), "", "result.Port")
 }
 
 func TestRoundTrip_ThatDoesNotDecodeIsNoChangeOfCode(t *testing.T) {
@@ -311,6 +317,32 @@ func TestRoundTrip_ThatDoesNotDecodeIsNoChangeOfCode(t *testing.T) {
 }
 
 func inMemory() Registry { return memory.New() }
+
+func wantInputRejected(t *testing.T, job registry.ProcessRecord, part string) {
+	t.Helper()
+	if output := job.Status.AwaitOutput; output.Kind != registry.OutputFailure || !strings.Contains(output.Message, part) {
+		t.Errorf("the job has %+v, want a failure with %q", output, part)
+	}
+}
+
+func ignoringInput[In any](context.Context, *Run, In) (any, error) { return nil, nil }
+
+func TestDecodeInput_RenamedField(t *testing.T) {
+	type order struct{ Quantity int }
+	type webhook struct {
+		Quantity int `json:",omitzero"`
+		Note     *string
+	}
+	old := map[string]int{"count": 12}
+	for _, strict := range []bool{false, true} {
+		job := finishedJobWith(t, inMemory, strict, old, ignoringInput[order])
+		wantInputRejected(t, job, `the field "count", which its type lacks, and lacks the field "Quantity"`)
+		wantInputRejected(t, job, "tag it omitzero")
+	}
+	wantOutcome(t, finishedJobWith(t, inMemory, true, old, ignoringInput[webhook]), "", "")
+	wantOutcome(t, finishedJobWith(t, inMemory, true, struct{}{}, ignoringInput[order]), "", "")
+	wantOutcome(t, finishedJobWith(t, inMemory, true, map[string]int{"count": 1, "quantity": 1}, ignoringInput[order]), "", "")
+}
 
 func TestDecodeInput_LongInteger(t *testing.T) {
 	echo := func(_ context.Context, _ *Run, in map[string]any) (any, error) { return in["id"], nil }
@@ -320,14 +352,14 @@ func TestDecodeInput_LongInteger(t *testing.T) {
 	if got := string(job.Status.AwaitOutput.Value); got != "616581622363398142" {
 		t.Errorf("the handler got %s", got)
 	}
-	wantOutcome(t, finishedJobWith(t, inMemory, false, input, echo), "", "rounded to a float64")
+	wantInputRejected(t, finishedJobWith(t, inMemory, false, input, echo), "rounded to a float64")
 	wantOutcome(t, finishedJobWith(t, inMemory, false, map[string]any{"id": 0.1234567890123456}, echo), "", "")
 }
 
 func TestDecoding_ThatGeneratesAValue(t *testing.T) {
 	ignore := func(context.Context, *Run, numbered) (any, error) { return nil, nil }
 	wantOutcome(t, finishedJobWith(t, inMemory, true, nil, ignore), FailureOutput, "")
-	wantOutcome(t, finishedJobWith(t, inMemory, false, nil, ignore), "", "the input at .ID is different in each replay")
+	wantOutcome(t, finishedJobWith(t, inMemory, false, nil, ignore), FailureOutput, "")
 
 	for _, receive := range []func(context.Context, *Run) (numbered, error){
 		func(ctx context.Context, run *Run) (numbered, error) {
@@ -341,7 +373,23 @@ func TestDecoding_ThatGeneratesAValue(t *testing.T) {
 			}
 			return receive(ctx, run)
 		}
-		wantOutcome(t, finishedJob(t, true, handler), FailureOutput, "")
-		wantOutcome(t, finishedJob(t, false, handler), "", "is different in each replay")
+		wantRejection(t, handler, FailureOutput, "is different in each replay")
 	}
+}
+
+func TestDecoding_ThatHasCausedAWarningStillReplays(t *testing.T) {
+	handler := func(ctx context.Context, run *Run, _ any) (any, error) {
+		if a := &run.attempt; run.Attempt() == 1 { // as 0.7.0 did
+			a.Journal.Lock()
+			defer a.Journal.Unlock()
+			err := a.ReadJournal(ctx, 1)
+			a.Warn(rules.WarningValueChanged, `the value of "go" at .ID `+valuecheck.GeneratedProblem)
+			return nil, cmp.Or(err, Snooze(time.Second))
+		}
+		if err := Signal(ctx, run.attempt.worker.registry, run.ID(), "go", struct{}{}); err != nil {
+			return nil, err
+		}
+		return OnSignal[numbered](ctx, run, "go").Await(ctx)
+	}
+	wantOutcome(t, finishedJob(t, false, handler), "", "is different in each replay")
 }

@@ -37,7 +37,7 @@ func Scope(ctx context.Context, name string) context.Context {
 // IdempotencyKey panics unless ctx comes from the function of a [Do] or [Question], because any other
 // key would be shared by different requests. For the same reason, call it before that function returns:
 // afterwards the job gets a warning. If the function of another step makes that call on its own goroutine,
-// a job that has a [HandlerVersion] fails with [FailureInvalidStep] instead.
+// the job fails with [FailureInvalidStep] instead.
 func IdempotencyKey(ctx context.Context) string {
 	s := scopeOf(ctx)
 	if s.step == nil || s.step.depth == 0 || s.step.counted || inspectStack().steps > s.step.depth {

@@ -150,7 +150,7 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 
 // registration builds the process registration, whose ID ends with the suffix unless an option sets it.
 func (s Submission) registration(idSuffix string) (registry.ProcessRegistration, error) {
-	text, err := encode("input", s.Input)
+	text, err := encodeWhole("input", s.Input)
 	if err = cmp.Or(jobs.CheckKind(s.Kind), err, rules.ValidateAllPresent("opts", s.Options)); err != nil {
 		return registry.ProcessRegistration{}, err
 	}

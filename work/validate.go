@@ -3,9 +3,6 @@ package work
 import (
 	"cmp"
 	"context"
-	"log/slog"
-	"reflect"
-	"sync"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -28,21 +25,22 @@ func encode(field string, value any) (registry.JSON, error) {
 	if at := valuecheck.BadTextIn(value, text, field); at != "" {
 		return nil, invalid(at, "%s is not valid UTF-8: use []byte for binary data", at)
 	}
-	logLoss(field, value)
 	return text, nil
 }
 
-// loggedLosses has the problems of each type that logLoss has reported.
-var loggedLosses sync.Map
+// encodeWhole is encode for a value whose reader needs all its data.
+func encodeWhole(field string, value any) (registry.JSON, error) {
+	text, err := encode(field, value)
+	if err != nil {
+		return nil, err
+	}
+	return text, checkLoss(field, value)
+}
 
-// logLoss warns of data that an argument loses. It is no error, because the handler may not need that data.
-func logLoss(name string, value any) {
-	lost := valuecheck.LossIn(reflect.ValueOf(value))
-	if lost == nil {
-		return
+// checkLoss takes a value that encode has accepted.
+func checkLoss(field string, value any) error {
+	if lost := valuecheck.LossOf(field, value); lost != nil {
+		return invalid(field, "%s", lost.What)
 	}
-	t := reflect.TypeOf(value)
-	if _, logged := loggedLosses.LoadOrStore([3]any{name, t, lost.Problem}, true); !logged {
-		slog.Warn("a value changes when it is stored: "+name+lost.At+" "+lost.Problem, "type", t.String(), "code", rules.WarningValueChanged)
-	}
+	return nil
 }

@@ -1,20 +1,24 @@
 package work
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
 	"encoding/json"
-	"log"
+	"errors"
 	"math/big"
+	"net/url"
 	"reflect"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
@@ -100,8 +104,7 @@ func TestLoss_InResultOfStep(t *testing.T) {
 		"result[0].Int.abs":     stepReturning([]any{namedAmount{*big.NewInt(5), "fee"}}),
 		"result.value":          stepReturning(optional{new(7)}),
 	} {
-		wantOutcome(t, finishedJob(t, true, handler), FailureOutput, "")
-		wantOutcome(t, finishedJob(t, false, handler), "", at)
+		wantRejection(t, handler, FailureOutput, at)
 	}
 }
 
@@ -127,7 +130,18 @@ func TestLossOf(t *testing.T) {
 		{value: []invoice{{money{5}}}},
 		{value: invoice{}},
 		{value: namedAmount{Name: "fee"}},
-		{value: namedBuyer{buyer{"1", "b"}, "secret", 1}},
+		{value: namedBuyer{buyer{"1", "b"}, "secret", 0}},
+		{value: &cached{Name: "a", cache: map[string]int{"a": 1}}},
+		{value: &struct {
+			sync.Mutex
+			Name  string
+			dirty bool
+		}{Name: "a", dirty: true}},
+		{value: []proto.Message{timestamppb.Now(), structpb.NewStringValue("a"), &descriptorpb.FileOptions{GoPackage: new("a")}}},
+		{value: url.URL{Host: "a"}},
+		{value: namedBuyer{hidden: 1}, at: "input.hidden"},
+		{value: struct{ namedBuyer }{namedBuyer{hidden: 1}}, at: "input.namedBuyer.hidden"},
+		{value: []quote{{"tea", new(250)}}, at: "input[0].cents"},
 		{value: struct{ *invoice }{}},
 		{value: struct{ time.Time }{time.Now()}},
 		{value: map[string]any{"a": []any{nil, time.Now(), big.NewInt(5), cents(5), sql.NullInt64{}, struct{}{}, []byte("a")}}},
@@ -153,41 +167,40 @@ func TestLossOf(t *testing.T) {
 	}
 }
 
-func TestLoss_InResultOfHandlerFailsOnlyAStrictJob(t *testing.T) {
-	for at, value := range map[string]any{"result.Total.cents": invoice{money{5}}, "result is not valid UTF-8": "\xff"} {
-		handler := func(context.Context, *Run, any) (any, error) { return value, nil }
-		wantOutcome(t, finishedJob(t, true, handler), FailureOutput, "")
-		wantOutcome(t, finishedJob(t, false, handler), "", at)
+func TestLoss_FailsTheJob(t *testing.T) {
+	lossy := invoice{money{5}}
+	for at, value := range map[string]any{"result.Total.cents": lossy, "result is not valid UTF-8": "\xff"} {
+		wantRejection(t, func(context.Context, *Run, any) (any, error) { return value, nil }, FailureOutput, at)
 	}
-}
-
-func TestLoss_InInputOfChildFailsOnlyAStrictJob(t *testing.T) {
-	handler := func(ctx context.Context, run *Run, _ any) (any, error) {
-		Spawn[any](ctx, run, "bill", "bill", invoice{money{5}}, Detached())
+	wantRejection(t, func(_ context.Context, run *Run, _ any) (any, error) {
+		return nil, run.Progress(lossy)
+	}, FailureOutput, "progress.Total.cents")
+	wantRejection(t, func(ctx context.Context, run *Run, _ any) (any, error) {
+		Spawn[any](ctx, run, "bill", "bill", lossy, Detached())
 		return Do(ctx, run, "next", func(context.Context) (int, error) { return 1, nil })
-	}
-	wantOutcome(t, finishedJob(t, true, handler), FailureInvalidStep, "")
-	wantOutcome(t, finishedJob(t, false, handler), "", "input.Total.cents")
+	}, FailureInvalidStep, "input.Total.cents")
+	wantRejection(t, func(ctx context.Context, run *Run, _ any) (any, error) {
+		send := func(context.Context, uint64) error { return nil }
+		return QuestionWith[bool](ctx, run, "pay", time.Hour, Prompt{Payload: lossy, Send: send}).Await(ctx)
+	}, FailureInvalidStep, "payload.Total.cents")
 }
 
-func TestLoss_InArgumentIsLoggedOnce(t *testing.T) {
-	var logged bytes.Buffer
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
-	loggedLosses.Clear()
-	r, value := inMemory(), invoice{money{5}}
-	for range 2 {
-		job, err := Submit(t.Context(), r, "bill", value)
-		if err == nil {
-			err = Signal(t.Context(), r, job.ID, "paid", value)
-		}
-		if err != nil {
-			t.Fatal(err)
+func TestLoss_InArgumentIsRejected(t *testing.T) {
+	r, lossy := inMemory(), invoice{money{5}}
+	_, submitErr := Submit(t.Context(), r, "bill", lossy)
+	for at, err := range map[string]error{"input.Total.cents": submitErr, "value.Total.cents": Signal(t.Context(), r, "j", "paid", lossy)} {
+		if !errors.Is(err, registry.ErrInvalidArgument) || !strings.Contains(err.Error(), at) {
+			t.Errorf("got %v, want an invalid argument at %s", err, at)
 		}
 	}
-	for _, at := range []string{"input.Total.cents", "value.Total.cents"} {
-		if n := strings.Count(logged.String(), at); n != 1 {
-			t.Errorf("%s is logged %d times, want once: %s", at, n, &logged)
-		}
+}
+
+func TestAwait_RoundsNoInteger(t *testing.T) {
+	output := success(map[string]int64{"id": longID})
+	if result, err := resultOf[map[string]any]("j", output); err == nil || !strings.Contains(err.Error(), "declare its type") {
+		t.Errorf("got %v and the error %v", result, err)
+	}
+	if result, err := resultOf[map[string]int64]("j", output); err != nil || result["id"] != longID {
+		t.Errorf("got %v and the error %v", result, err)
 	}
 }

@@ -58,8 +58,9 @@ func KeepInMemory() HandlerOption { return func(o *handlerOptions) { o.keeps = t
 //		return work.Do(ctx, run, "flight", bookFlight)
 //	})
 //
-// To stop a branch, cancel its context. The job finishes only when all its branches have returned. Outside
-// a workflow, the job fails with [FailureInvalidStep].
+// To stop a branch, cancel its context. The job finishes only when all its branches have returned. It fails
+// with [FailureInvalidStep] outside a workflow, and if the workflow returns a result although a branch that it
+// has neither awaited nor canceled has failed, or is in a step.
 func Go[T any](ctx context.Context, run *Run, fn func(ctx context.Context) (T, error)) *Future[T] {
 	w, err := enterWorkflow(ctx, run)
 	if err != nil {

@@ -47,7 +47,7 @@ func (h *workflowHost) runWorkflow() (output registry.ProcessAwaitOutput, err er
 	// Middleware can replace only the error of the workflow's own function.
 	switch err = cmp.Or(h.halted, h.interruption(), err); err {
 	case nil:
-		return h.checkedSuccess(h.ending.Value)
+		return success(h.ending.Value), nil
 	case ErrContinueAsNew:
 		if h.ending.NextInput != nil {
 			return output, nil
@@ -69,7 +69,7 @@ func (h *workflowHost) runLoop(ctx context.Context) error {
 			defer h.haltWith(h.ctx)()
 		}
 		h.ending, h.halted = h.loop.Run(ctx)
-		h.halted = handlerError(h.halted)
+		h.ending.Err, h.halted = handlerError(h.ending.Err), handlerError(h.halted)
 		if h.loop.NeedsReplay(h.halted) {
 			h.Log(errNeedsReplay.Error(), h.halted)
 			h.halted = errNeedsReplay

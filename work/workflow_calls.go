@@ -126,7 +126,6 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 	if err != nil {
 		return future{err: err}
 	}
-	answers.lenient = false // only plain handlers rely on that
 	stored, err := prompt.encode()
 	if stored.Schema == nil {
 		stored.Schema = valuecheck.SchemaOf(answers.typ)
@@ -147,6 +146,7 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 		return h.newStep(execution, send, h.optionsOf(stepCall{function: prompt.Send, result: reflect.TypeFor[int64]()}))
 	}
 	if w.Make(ctx, made) {
+		rejectIf(w, name, checkLoss("payload", prompt.Payload))
 		w.Record(made, journal.Write{Entry: jobs.NewRound(made.Path, 1, stored)})
 	} else if made.Err == nil {
 		h.check(func(c *baseCall) error { return c.checkPayload(made.Path, stored.Payload) })
@@ -162,6 +162,7 @@ func (h *workflowHost) spawn(ctx context.Context, name, kind string, input any, 
 	child, err := h.current().attempt.newChild(kind, input, opts)
 	rejectIf(w, name, err)
 	made := &workflow.Call{Kind: journal.KindSpawn, Path: scopeOf(ctx).path.Child(name), Digest: workflow.Digest(child.Input.Metadata)}
+	made.Detached = child.Parent.Detached
 	f := h.callFuture(made, delivered(t))
 	h = h.current()
 	var start *journal.Entry

@@ -168,6 +168,12 @@ func (h *workflowHost) ValueOf(outcome *journal.Entry) (value registry.JSON, err
 	return value, err
 }
 
+func (h *workflowHost) NeedsAwait(id string) (bool, error) {
+	child, err := getJob(registry.WithReadLevel(h.ctx, registry.Linearizable), h.attempt.worker.registry, id)
+	state := child.Status.State
+	return state == registry.StateFailed || !state.Terminal() && !jobs.StopOf(&child).Requested(), err
+}
+
 func (h *workflowHost) AcquirePermits(requests []registry.PermitRequest) (statuses []registry.PermitStatus, err error) {
 	err = h.blocking(true, func(*baseCall) (err error) {
 		h.attempt.Journal.Unlocked(func() { statuses, err = h.attempt.AcquirePermits(h.ctx, requests) })

@@ -158,16 +158,16 @@ func TestDeploy_ChangesTypes(t *testing.T) {
 		problem, shown string
 		stops          bool
 	}{
-		"an added field":   {before: strictly(step), after: strictly(returning(longerPayment{}))},
-		"a removed field":  {before: strictly(step), after: strictly(returning(shorterPayment{}))},
-		"a tagged field":   {before: strictly(step), after: strictly(returning(taggedPayment{}))},
-		"a renamed field":  {strictly(step), strictly(returning(renamedPayment{})), renamed, work.FailureStepChanged, true},
-		"in a lenient job": {handling[any](step), handling[any](returning(renamedPayment{})), "", "Amount", false},
+		"an added field":    {before: strictly(step), after: strictly(returning(longerPayment{}))},
+		"a removed field":   {before: strictly(step), after: strictly(returning(shorterPayment{}))},
+		"a tagged field":    {before: strictly(step), after: strictly(returning(taggedPayment{}))},
+		"a renamed field":   {strictly(step), strictly(returning(renamedPayment{})), renamed, work.FailureStepChanged, true},
+		"without a version": {handling[any](step), handling[any](returning(renamedPayment{})), renamed, work.FailureStepChanged, true},
 		"in a nested value": {
 			strictly(returning(map[string][]*payment{"k": {nil, &paid}})), strictly(returning(map[string][]*renamedPayment{})),
 			renamed, work.FailureStepChanged, true,
 		},
-		"in the input":        {before: handling[payment](step, work.HandlerVersion(1)), after: handling[renamedPayment](step, work.HandlerVersion(1)), problem: renamed},
+		"in the input":        {handling[payment](step, work.HandlerVersion(1)), handling[renamedPayment](step, work.HandlerVersion(1)), renamed, "omitzero", true},
 		"in a signal":         {before: strictly(receiving[payment]), after: strictly(receiving[renamedPayment]), problem: renamed},
 		"in a child's result": {before: strictly(spawning[payment]("pay")), after: strictly(spawning[renamedPayment]("pay")), problem: renamed},
 		"a child's kind":      {strictly(spawning[payment]("pay")), strictly(spawning[payment]("bill")), "with the kind", work.FailureStepChanged, true},

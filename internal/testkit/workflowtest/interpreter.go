@@ -88,7 +88,7 @@ func (in interpreter) runLeaf(ctx context.Context) error {
 	case "child":
 		return in.spawn(ctx).read(ctx)
 	case "spawn":
-		in.spawn(ctx)
+		leave(ctx, in.spawn(ctx).future)
 		return nil
 	case "select":
 		return in.selectSome(ctx)
@@ -115,6 +115,11 @@ func (in interpreter) start(ctx context.Context, body task) *branch {
 	return work.Go(ctx, in.run, func(ctx context.Context) (struct{}, error) { return struct{}{}, body(ctx) })
 }
 
+// leave lets a future lose a select at once, so that the workflow may end without awaiting it.
+func leave(ctx context.Context, future work.Awaitable) {
+	_, _ = work.Select(context.WithoutCancel(ctx), future, work.Join[struct{}](ctx))
+}
+
 func await[T any](ctx context.Context, future *work.Future[T]) error {
 	_, err := future.Await(ctx)
 	return err
@@ -134,10 +139,10 @@ func (in interpreter) locked(ctx context.Context) error {
 // stopAfter cancels the body when the trigger returns, as a Stop button does.
 func (in interpreter) stopAfter(ctx context.Context, trigger, body task) error {
 	stoppable, stop := context.WithCancel(ctx)
-	in.start(ctx, func(ctx context.Context) error {
+	leave(ctx, in.start(ctx, func(ctx context.Context) error {
 		defer stop()
 		return tolerate(trigger(ctx))
-	})
+	}))
 	err := body(stoppable)
 	if stoppable.Err() != nil && ctx.Err() == nil {
 		return tolerate(err)
@@ -297,7 +302,7 @@ func (in interpreter) runBlock(ctx context.Context) (err error) {
 	case "stop":
 		err = in.stopAfter(ctx, in.trigger(ctx).read, in.part(0))
 	case "abandon":
-		in.start(ctx, in.part(0))
+		leave(ctx, in.start(ctx, in.part(0)))
 	}
 	if err != nil {
 		return err

@@ -25,8 +25,6 @@ type Change struct {
 	At, Problem string
 	// Certain means that data is lost. Otherwise the type may intend the change, as with a default.
 	Certain bool
-	// ofNumber means that a number has become another one, and neither is zero.
-	ofNumber bool
 }
 
 func otherValue(certain bool) *Change {
@@ -120,8 +118,6 @@ func compareScalars(before, after reflect.Value) *Change {
 		}
 		found.Certain = found.Certain && math.Abs(was-is) > math.Abs(was)*1e-6
 	}
-	isNumber := before.CanInt() || before.CanUint() || before.CanFloat()
-	found.ofNumber = isNumber && found.Certain && !after.IsZero()
 	return found
 }
 
@@ -147,7 +143,7 @@ func compareForms(before, after reflect.Value) *Change {
 		is := after.Field(field.Index[0])
 		isSet := is.Kind() == reflect.Bool && is.Bool() && before.IsZero()
 		if jsonName(field) != "" && (isSet || !isBlank(was) && isBlank(is)) {
-			found := otherValue(false)
+			found := otherValue(!isSet)
 			found.At = "." + field.Name
 			return found
 		}
@@ -260,24 +256,23 @@ func lossOfUnexported(v reflect.Value, field reflect.StructField, embedded bool)
 	if isInternal || hasNoJSON || isLock(field) {
 		return nil
 	}
-	hasStored := len(formOf(owner).stored) > 0
 	if skipsMarshaler(v) {
 		return &Change{
 			Problem: "is not stored, because its struct is encoded by value and has its JSON methods on the pointer: use a pointer, or give MarshalJSON a value receiver",
-			Certain: !hasStored,
+			Certain: true,
 		}
 	}
 	if marshalsItself(owner) && !embedsEncoder(owner) {
 		return nil
 	}
-	isOpaque := !hasStored && !embedded && !encodesItself(owner)
-	isHandle := kind == reflect.Pointer || kind == reflect.Interface
+	isOpaque := len(formOf(owner).stored) == 0 && !embedded && !encodesItself(owner)
+	isHandle := kind == reflect.Pointer && field.Type.Elem().Kind() == reflect.Struct || kind == reflect.Interface
 	if !isOpaque && (isHandle || slices.ContainsFunc(slices.Collect(owner.Fields()), isLock)) {
 		return nil // a connection or a cache beside the stored fields
 	}
 	return &Change{
 		Problem: `is unexported, and so is not stored: export it, give its type JSON methods, tag it json:"-", or copy what you need to a type of your own`,
-		Certain: isOpaque && kind != reflect.Map, // a library's responses may have a map of metadata
+		Certain: true,
 	}
 }
 
@@ -291,7 +286,7 @@ func unexportedLoss(before, after reflect.Value) (found *Change) {
 		case field.Tag.Get("json") == "-":
 		case !hasStored || !field.IsExported() && !field.Anonymous:
 			loss = ifGone(lossOfUnexported(before, field, false), was, is)
-		case field.Anonymous && skipsMarshaler(was):
+		case field.Anonymous && (skipsMarshaler(was) || len(formOf(field.Type).stored) > 0):
 			loss = unexportedLoss(was, is)
 		}
 		found = worse(found, loss, func() string { return "." + field.Name })

@@ -12,15 +12,15 @@ import (
 
 // LossOf returns nil if the JSON of a value has all its data.
 func LossOf(name string, value any) *Alteration {
-	found := LossIn(reflect.ValueOf(value))
-	if found == nil {
+	found := lossIn(reflect.ValueOf(value))
+	if found == nil || !found.Certain {
 		return nil
 	}
-	return &Alteration{What: name + found.At + " " + found.Problem, Doubtful: !found.Certain}
+	return &Alteration{What: name + found.At + " " + found.Problem}
 }
 
-// LossIn takes a value that has been encoded without an error, and so has no cycle in its stored fields.
-func LossIn(v reflect.Value) *Change {
+// lossIn takes a value that has been encoded without an error, and so has no cycle in its stored fields.
+func lossIn(v reflect.Value) *Change {
 	if !v.IsValid() {
 		return nil
 	}
@@ -35,7 +35,7 @@ func LossIn(v reflect.Value) *Change {
 	}
 	switch v.Kind() {
 	case reflect.Interface, reflect.Pointer:
-		return LossIn(v.Elem())
+		return lossIn(v.Elem())
 	case reflect.Struct:
 		return lossInStruct(v, form)
 	}
@@ -44,13 +44,13 @@ func LossIn(v reflect.Value) *Change {
 
 func lossInElements(v reflect.Value) (found *Change) {
 	for key, element := range v.Seq2() {
-		found = worse(found, LossIn(element), func() string { return elementPath(v, key) })
+		found = worse(found, lossIn(element), func() string { return elementPath(v, key) })
 	}
 	return found
 }
 
 func lossInStruct(v reflect.Value, form *jsonForm) (found *Change) {
-	if len(form.stored) == 0 || form.marshalsByPointer {
+	if len(form.stored) == 0 || form.marshalsByPointer || !encodesItself(v.Type()) {
 		found = unexportedLoss(v, reflect.Zero(v.Type()))
 	}
 	for _, field := range form.stored {
@@ -58,7 +58,7 @@ func lossInStruct(v reflect.Value, form *jsonForm) (found *Change) {
 		if err != nil || field.isOmitted(part) { // the error is for an embedded nil pointer
 			continue
 		}
-		next := LossIn(part)
+		next := lossIn(part)
 		if next != nil && encodesItself(v.Type()) {
 			next.Certain = false // its UnmarshalJSON may derive the field from others
 		}
@@ -134,8 +134,8 @@ func mayLose(t reflect.Type, seen map[reflect.Type]bool) bool {
 		return mayLose(t.Elem(), seen)
 	case reflect.Struct:
 		stored, _ := jsonFields(t)
-		isOpaque := len(stored) == 0 && t.NumField() > 0
-		return isOpaque || marshalsByPointer(t) || slices.ContainsFunc(stored, func(f Field) bool { return mayLose(f.typ, seen) })
+		mayOmit := slices.ContainsFunc(slices.Collect(t.Fields()), func(f reflect.StructField) bool { return f.Anonymous || !f.IsExported() })
+		return mayOmit || marshalsByPointer(t) || slices.ContainsFunc(stored, func(f Field) bool { return mayLose(f.typ, seen) })
 	}
 	return t.Kind() == reflect.Interface
 }

@@ -23,7 +23,7 @@ func (r *Renaming) Describe(subject string) string {
 	return fmt.Sprintf("%s has the field %q, which its type lacks, and lacks the field %q", subject, r.stored, r.declared)
 }
 
-// HasUnknownFields reports whether text has a field that t lacks. It is much cheaper than RenamingIn.
+// HasUnknownFields reports whether text has a field that t lacks.
 func HasUnknownFields(t reflect.Type, text registry.JSON) bool {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
@@ -33,7 +33,7 @@ func HasUnknownFields(t reflect.Type, text registry.JSON) bool {
 // RenamingIn returns the first renaming in a value, or nil. expected selects the fields that it should have.
 func RenamingIn(t reflect.Type, text registry.JSON, expected func(Field) bool) *Renaming {
 	var data any
-	if DecodeExactly(text, &data) != nil {
+	if !TraitsOf(t).HoldsStruct || !HasUnknownFields(t, text) || DecodeExactly(text, &data) != nil {
 		return nil
 	}
 	search := renamingSearch{expected: expected, fields: make(map[reflect.Type][]Field)}

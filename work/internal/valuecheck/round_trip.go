@@ -14,9 +14,7 @@ import (
 // Alteration is how a value changes on its way through JSON.
 type Alteration struct {
 	What string
-	// Wrong means that it fails even a job without a version. Otherwise the handler may not use what is lost.
-	Wrong bool
-	// Doubtful means that the type may intend it, so that even a strict job gets only a warning.
+	// Doubtful means that the type may intend it, so that the job gets only a warning.
 	Doubtful bool
 }
 
@@ -37,8 +35,8 @@ func AlterationOfInput(input any) *Alteration {
 // so if text does not decode at all, which the step reports once the result is safe.
 func AlterationOf(name string, value any, declared reflect.Type, text registry.JSON) *Alteration {
 	defer func() { _ = recover() }() // likewise if its UnmarshalJSON panics
-	if altered := AlterationOfText(name, value, text); altered != nil {
-		return altered
+	if at := BadTextIn(value, text, name); at != "" {
+		return &Alteration{What: at + " is not valid UTF-8: use []byte for binary data"}
 	}
 	if value == nil || !TraitsOf(declared).mayAlter {
 		return nil
@@ -53,29 +51,7 @@ func AlterationOf(name string, value any, declared reflect.Type, text registry.J
 	if found == nil {
 		return nil
 	}
-	return &Alteration{
-		What:     name + found.At + " " + found.Problem,
-		Wrong:    found.ofNumber && keepsChanging(decoded),
-		Doubtful: !found.Certain,
-	}
-}
-
-func AlterationOfText(name string, value any, text registry.JSON) *Alteration {
-	if at := BadTextIn(value, text, name); at != "" {
-		return &Alteration{What: at + " is not valid UTF-8: use []byte for binary data"}
-	}
-	return nil
-}
-
-// keepsChanging reports whether a conversion is applied twice. One that rounds or limits a number
-// changes nothing in a second round trip.
-func keepsChanging(decoded reflect.Value) bool {
-	again, err := decodeAs(decoded.Type(), JSONOf(decoded))
-	if err != nil {
-		return false
-	}
-	found := changeBetween(decoded, again)
-	return found != nil && found.ofNumber
+	return &Alteration{What: name + found.At + " " + found.Problem, Doubtful: !found.Certain}
 }
 
 func decodeAs(t reflect.Type, text registry.JSON) (reflect.Value, error) {

@@ -3,7 +3,6 @@ package workflow
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -268,16 +267,18 @@ func (a *Attempt) awaitNews(limit time.Duration) {
 // conclude stores the last records of a workflow that has ended, and rehearses what has to follow.
 func (a *Attempt) conclude(ctx context.Context) error {
 	w := a.live
-	for _, f := range w.failedBranches {
-		if !f.observed {
-			a.host.Warn(rules.WarningStepDropped, fmt.Sprintf("a branch that was never awaited has failed: %v", f.Err))
-		}
+	dropped, err := w.findDropped()
+	if dropped == "" { // otherwise its new children would only be canceled
+		err = a.flush()
 	}
-	if err := a.flush(); err != nil {
+	if err != nil {
 		return err
 	}
-	w.warnsOfDeferred.Store(w.ending.NextInput != nil)
-	w.close()
+	w.dropped = dropped
+	w.close() // which may skip a deferred call
+	if w.dropped != "" {
+		w.ending = &Ending{Err: jobs.Fatal(rules.FailureInvalidStep, "%s", w.dropped), turn: w.ending.turn}
+	}
 	if w.ending.Err != nil || w.CancelReason() != nil {
 		w.ending.Verdict = a.verdict(ctx)
 	} else if a.Verifies && rules.Strict(a.Job) {

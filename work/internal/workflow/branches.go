@@ -25,13 +25,15 @@ type branch struct {
 	main             func()
 	resumed, yielded chan struct{}
 	item             *item
+	// future is that of the innermost work.Go that it runs in, or nil.
+	future *Future
 	// spins means that it was ended, because it kept making calls with a context that was done.
 	spins bool
 }
 
 // startBranch queues a branch. exit gets the error of fn, unless the workflow is dropped first.
-func (w *Workflow) startBranch(item *item, fn func() error, exit func(error)) *branch {
-	b := &branch{resumed: make(chan struct{}, 1), yielded: make(chan struct{}, 1), item: item}
+func (w *Workflow) startBranch(item *item, future *Future, fn func() error, exit func(error)) *branch {
+	b := &branch{resumed: make(chan struct{}, 1), yielded: make(chan struct{}, 1), item: item, future: future}
 	element := w.branches.PushBack(b)
 	b.main = func() {
 		returned := false

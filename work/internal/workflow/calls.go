@@ -34,6 +34,8 @@ type Call struct {
 	NewRun func(*Execution) StepRun
 	// Transactional marks a SQL step.
 	Transactional bool
+	// Detached marks a child that outlasts the workflow.
+	Detached bool
 	// Accept returns an error for a signal or answer that does not decode.
 	Accept func(offer *journal.Entry) error
 	Prompt *journal.Prompt
@@ -71,11 +73,12 @@ func (c *Call) String() string {
 // Make adds a call, and reports whether its start has yet to be recorded. A call whose context is done
 // has that error at once, and leaves no record.
 func (w *Workflow) Make(ctx context.Context, c *Call) (isNew bool) {
-	c.call = c
+	c.call, c.owner = c, w.current.future
 	if reason := w.rejectIfDone(ctx); reason != nil {
 		c.Err = fmt.Errorf("%v did not start: %w", c, reason)
 		w.resolve(&c.Future, true)
 		if c.Kind == journal.KindResult || c.Kind == journal.KindSpawn {
+			w.noteDropped(c.owner, c.Err)
 			w.warn(rules.WarningStepDropped, "%v. To clean up, use context.WithoutCancel", c.Err)
 		}
 		return false
@@ -125,8 +128,8 @@ func (w *Workflow) giveUp(c *Call, reason error) {
 	c.Err = fmt.Errorf("%v was given up: %w", c, reason)
 	w.givenUp = append(w.givenUp, c)
 	w.endCall(c, true)
-	if c.Kind == journal.KindResult && reason == errEnded && w.ending.Err == nil {
-		w.warn(rules.WarningStepDropped, "%v. Await its branch, or cancel that branch's context", c.Err)
+	if c.Kind == journal.KindResult {
+		w.noteDropped(c.owner, c.Err)
 	}
 }
 

@@ -74,8 +74,6 @@ func TestCleanup_Warnings(t *testing.T) {
 		"failed_cleanup_of_item":   {mapOver(2, step("a", cancels), withUndo(receive("never"), step("undo", down))), "a undo", "the service is down"},
 		"timed_out_cleanup":        {race(step("a", works), finally(receive("never"), within("t", time.Second, step("undo", stalls)))), "a undo", "cleanup_failed"},
 		"successful_cleanup":       {within("t", time.Second, mapOver(1, finally(receive("never"), step("undo", works)))), "undo", "[]"},
-		"unawaited_step":           {sequence(background(step("a", stalls)), step("b", works)), "a b", "step 'a' was given up"},
-		"unawaited_failure":        {sequence(background(step("a", down)), sleep("b", 2*time.Second)), "a", "the service is down"},
 		"endless_loop":             {sequence(background(ignoresErrors), step("a", works)), "a", "keeps making calls"},
 	} {
 		inBubble(t, name, func(x *fixture) {

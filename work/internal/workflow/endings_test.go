@@ -97,7 +97,7 @@ func TestDeferredCalls(t *testing.T) {
 		})
 		x.contains(x.failsAttempt(work.FailureNotDeterministic), "during the panic")
 	})
-	inBubble(t, "continue-as-new warns of them", func(x *fixture) {
+	inBubble(t, "continue-as-new does not skip them", func(x *fixture) {
 		x.start(func(ctx context.Context, f *flow) error {
 			if f.input == "next" {
 				return nil
@@ -105,8 +105,7 @@ func TestDeferredCalls(t *testing.T) {
 			defer func() { _ = f.step(ctx, "release", works) }()
 			return work.ContinueAsNew(ctx, f.run, "next")
 		})
-		x.completes("")
-		x.hasLogged("has skipped the deferred call")
+		x.fails(work.FailureInvalidStep, "would skip the deferred call")
 	})
 }
 

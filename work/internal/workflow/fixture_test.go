@@ -519,6 +519,16 @@ func mapOver(limit int, items ...program) program {
 	}
 }
 
+// beside runs a branch until main has returned.
+func beside(branch, main program) program {
+	return func(ctx context.Context, f *flow) error {
+		branchCtx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		f.branch(branchCtx, branch)
+		return main(ctx, f)
+	}
+}
+
 // background starts a branch that nothing awaits.
 func background(p program) program {
 	return func(ctx context.Context, f *flow) error {

@@ -15,11 +15,13 @@ type Future struct {
 	// order numbers the futures of a workflow as they become done. It is 0 until then.
 	order  int
 	failed bool
-	// observed means that workflow code has awaited it, or made it a member of a group.
-	observed bool
-	call     *Call
-	waiters  []*waiter
-	groups   []*Future
+	// observed means that workflow code has awaited it, and lost that the latest such wait has ended first.
+	observed, lost bool
+	// owner is the future of the branch that has started it, or nil in the workflow's own function.
+	owner   *Future
+	call    *Call
+	waiters []*waiter
+	groups  []*Future
 
 	// A group is done when no member remains or, unless it settles, when one has failed.
 	members   []*Future
@@ -86,12 +88,16 @@ func (w *Workflow) Select(ctx context.Context, futures ...*Future) (int, error) 
 	if firstDone(futures) < 0 && ctx.Err() == nil {
 		w.awaitAny(ctx, futures)
 	}
+	if context.Cause(ctx) != errEnded {
+		for _, f := range futures {
+			f.observe()
+		}
+	}
 	first := firstDone(futures)
 	// A future that has ended together with the context has not won.
 	if first < 0 || len(futures) > 1 && ctx.Err() != nil && IsAbort(futures[first].Err) {
 		return 0, w.rejectIfDone(ctx)
 	}
-	futures[first].observed = true
 	return first, nil
 }
 
@@ -133,7 +139,6 @@ func (w *Workflow) Join(members []*Future, settles bool) *Future {
 		w.resolve(group, false)
 	}
 	for _, member := range members {
-		member.observed = true
 		if member.Done() {
 			w.countMember(group, member)
 		} else {
@@ -145,11 +150,11 @@ func (w *Workflow) Join(members []*Future, settles bool) *Future {
 
 // Go starts a branch, which first runs when the caller waits.
 func (w *Workflow) Go(ctx context.Context, fn func() error) *Future {
-	f := new(Future)
-	w.startBranch(w.current.item, fn, func(err error) {
+	f := &Future{owner: w.current.future}
+	w.startBranch(w.current.item, f, fn, func(err error) {
 		f.Err = err
 		w.warnOfFailedCleanup(ctx, err)
-		if err != nil && !IsAbort(err) {
+		if err != nil && ctx.Err() == nil && !IsAbort(err) {
 			w.failedBranches = append(w.failedBranches, f)
 		}
 		w.resolve(f, err != nil)

@@ -22,6 +22,8 @@ type Host interface {
 	NewlyFinished() []string
 	// ValueOf returns the result, signal or answer of an outcome that is no failure.
 	ValueOf(outcome *journal.Entry) (registry.JSON, error)
+	// NeedsAwait reports whether a child has failed or is running, and was not canceled.
+	NeedsAwait(child string) (bool, error)
 	AcquirePermits(requests []registry.PermitRequest) ([]registry.PermitStatus, error)
 	// MayStart returns an error if no further step may start, as after the job's timeout.
 	MayStart() error

@@ -43,7 +43,7 @@ func (w *Workflow) Map(ctx context.Context, values []any, limit int, fn func(ind
 	count := len(values)
 	digests := digestStructs(values)
 	errs := make([]error, count)
-	all := new(Future)
+	all := &Future{owner: w.current.future}
 	started, unfinished := 0, 0
 	s := &slots{workflow: w, outer: w.current.item, limit: limit, structDigests: setOf(digests)}
 	s.start = func(it *item) bool {
@@ -58,7 +58,7 @@ func (w *Workflow) Map(ctx context.Context, values []any, limit int, fn func(ind
 			it.setDigest(values[index])
 			return fn(index)
 		}
-		w.startBranch(it, run, func(err error) {
+		w.startBranch(it, all.owner, run, func(err error) {
 			errs[index] = err
 			w.warnOfFailedCleanup(ctx, err)
 			// Later items would record a path that the corrected code does not take.
@@ -81,6 +81,7 @@ func (w *Workflow) Map(ctx context.Context, values []any, limit int, fn func(ind
 	}
 	if started < count {
 		errs[started] = w.rejectIfDone(ctx)
+		w.noteDropped(all.owner, fmt.Errorf("item %d of a map did not start: %w", started, errs[started]))
 	}
 	return errs
 }

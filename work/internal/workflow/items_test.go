@@ -69,6 +69,15 @@ func TestMap_OverStructs(t *testing.T) {
 		})
 	}
 
+	inBubble(t, "stops/other_value_in_same_version", func(x *fixture) {
+		stop := x.start(sequence(forEach(pay, ann), receive("go")))
+		x.awaitSuspension()
+		stop()
+		x.serve(sequence(forEach(pay, eve), receive("go")))
+		x.signal("go", "")
+		x.contains(x.failsAttempt(work.FailureReplayDiverged), "other fields or values", "raise the version")
+	})
+
 	inBubble(t, "stops/halfway", func(x *fixture) {
 		payAndWait := sequence(pay, receive("go"))
 		deploy(x, forEach(payAndWait, ann, bob), forEach(payAndWait, bob, ann))

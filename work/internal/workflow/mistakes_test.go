@@ -223,16 +223,16 @@ func TestMistake_CausesWarning(t *testing.T) {
 		x.completes("")
 		x.contains(x.warnings(), "workflow_blocked", x.markedLine(), "work.Timer")
 	})
-	inBubble(t, "lock", func(x *fixture) {
-		x.start(sequence(func(ctx context.Context, f *flow) error {
-			_, lock := f.here(), mustLock(client.Lock(ctx, x.r, "lock", time.Minute))
-			return lock.Release(ctx)
-		}, receive("go")))
-		x.awaitSuspension()
-		x.signal("go", "gone")
-		x.completes("gone")
-		x.contains(x.warnings(), "workflow_blocked", x.markedLine(), "inside a step", "serial key")
-		x.equal("the number of warnings after a replay", len(x.warnings()), "1")
+}
+
+func TestLock_OutsideAStepIsRejected(t *testing.T) {
+	inBubble(t, "before it is taken", func(x *fixture) {
+		x.start(func(ctx context.Context, f *flow) error {
+			_, _ = f.here(), mustLock(client.Lock(ctx, x.r, "lock", time.Minute))
+			f.Error("the workflow has got the lock")
+			return nil
+		})
+		x.contains(x.failsAttempt(work.FailureNotDeterministic), x.markedLine(), "inside a step", "serial key")
 	})
 }
 

@@ -200,9 +200,13 @@ func (r *replay) compareInput(c *Call, stored *journal.Entry, advice string) {
 	switch {
 	case differ(storedItem, item), c.item.displaces(stored.Items): // under any version, one item would run twice and another never
 		r.diverge(orderAdvice, "%v was recorded for another item", c)
+	case !differ(storedInput, input) && !differ(stored.Items, c.item.describeStructs()):
 	case !differ(storedInput, input):
-		if differ(stored.Items, c.item.describeStructs()) && !r.rehearses {
-			r.attempt().host.Warn(rules.FailureReplayDiverged, fmt.Sprintf("%v was recorded for an item with other fields or values, or the items have moved", c))
+		const problem = "%v was recorded for an item with other fields or values, or the items have moved"
+		if storedInput == "" && version == fmt.Sprint(r.attempt().Version) {
+			r.diverge("After a deploy that changes the fields of the items, raise the version. Otherwise restore the items and their order", problem, c)
+		} else if !r.rehearses {
+			r.attempt().host.Warn(rules.FailureReplayDiverged, fmt.Sprintf(problem, c))
 		}
 	case version == fmt.Sprint(r.attempt().Version):
 		if c.item != nil || advice != inputAdvice {

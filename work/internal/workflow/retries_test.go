@@ -24,8 +24,8 @@ func TestRetry_InJobWithLimitKeys(t *testing.T) {
 		"short_timers": func(name string) program { return sleep(name, 100*time.Millisecond) },
 	} {
 		inBubble(t, "it_does_not_wait_for_"+name, func(x *fixture) {
-			busy := background(sequence(numbered(100, other)...))
-			x.start(sequence(busy, within("t", 2*time.Second, flaky)), work.LimitKeys("tenant"))
+			busy := sequence(numbered(100, other)...)
+			x.start(beside(busy, within("t", 2*time.Second, flaky)), work.LimitKeys("tenant"))
 			x.completes("")
 			x.equal("the attempts", x.status().Runs.Attempts, "1")
 		})

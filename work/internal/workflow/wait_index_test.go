@@ -78,7 +78,7 @@ func TestManyWaits_EndInTheOrderOfTheirReadiness(t *testing.T) {
 			}
 			p := mapOver(count, items...)
 			if mode == "beside_a_step" { // no suspension then looks at all waits
-				p = sequence(background(step("stalls", stalls)), p)
+				p = beside(step("stalls", stalls), p)
 			}
 			x.serveTimedChildren()
 			var options []work.HandlerOption

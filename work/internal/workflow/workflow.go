@@ -83,22 +83,22 @@ type Workflow struct {
 	fault         atomic.Pointer[error]
 	// skipped is the error of a call that was made during a panic.
 	skipped error
-	// warnsOfDeferred means that no later attempt makes the calls of deferred functions.
-	warnsOfDeferred atomic.Bool
+	// dropped describes the first call that the workflow's end has stopped.
+	dropped string
 }
 
 func (w *Workflow) attempt() *Attempt { return w.owner.Load() }
 
 // start runs turn 0.
 func (w *Workflow) start(ctx context.Context) {
-	w.root, w.cancelRoot = context.WithCancelCause(locks.WithGuard(context.WithoutCancel(ctx), w.warnOfLock))
+	w.root, w.cancelRoot = context.WithCancelCause(locks.WithGuard(context.WithoutCancel(ctx), w.rejectLock))
 	var value any
 	run := func() (err error) {
 		value, err = w.attempt().Main(w.root)
 		return err
 	}
 	w.takeTurn(func() {
-		w.main = w.startBranch(nil, run, func(err error) { w.end(Ending{Value: value, Err: err}) })
+		w.main = w.startBranch(nil, nil, run, func(err error) { w.end(Ending{Value: value, Err: err}) })
 	})
 }
 
@@ -174,8 +174,8 @@ func (w *Workflow) Enter(ctx context.Context) error {
 		}
 		return w.stop(err)
 	}
-	if w.Closed() && w.warnsOfDeferred.CompareAndSwap(true, false) {
-		w.attempt().host.Warn(rules.WarningStepDropped, "work.ContinueAsNew has skipped the deferred call at "+CallerLine()+": make that call first")
+	if w.Closed() && w.done && w.ending.NextInput != nil { // no later attempt makes the call
+		w.dropped = "work.ContinueAsNew would skip the deferred call at " + CallerLine() + ": make that call first"
 	}
 	w.exitIfClosed()
 	if panicking { // a record would make the corrected code diverge
@@ -236,12 +236,11 @@ func (w *Workflow) warn(code, format string, args ...any) {
 	}
 }
 
-// warnOfLock does not leave the warning to the end of the turn, which the wait for the lock may prevent.
-func (w *Workflow) warnOfLock() {
-	const problem = "workflow code takes a lock at %s, which blocks the workflow, and which each replay takes again: " +
+func (w *Workflow) rejectLock() {
+	const problem = "workflow code cannot take a lock, at %s, because that blocks the workflow, and each replay takes the lock again: " +
 		"take it inside a step, or give the job a serial key"
 	if InBranch() && !w.Replaying() {
-		w.attempt().host.Warn(rules.WarningWorkflowBlocked, fmt.Sprintf(problem, CallerLine()))
+		w.Fail(failure(rules.FailureNotDeterministic, problem, CallerLine()))
 	}
 }
 

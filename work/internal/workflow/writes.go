@@ -138,7 +138,7 @@ func (a *Attempt) storeRuns(runs ...*Execution) error {
 
 func (a *Attempt) addDigests(entry *journal.Entry, c *Call) {
 	entry.Items = c.item.describeStructs()
-	if c.Digest != "" {
+	if c.Digest != "" || entry.Items != "" {
 		entry.Digest = fmt.Sprintf("%d:%s", a.Version, c.Digest)
 	}
 }
