@@ -207,8 +207,6 @@ func testOrders(t *testing.T, s *site, b *browser) {
 	b.listed("c")
 	b.await("the address has all filters", fmt.Sprintf(`decodeURIComponent(location.search) === '?status=any&kind=sort&code=no&since=%s&until=%s'`, before, after))
 	b.picture()
-	b.open("processes?status=failed&since=yesterday")
-	b.see("Invalid URL parameter since=yesterday.")
 }
 
 // longID has 480 bytes.

@@ -310,17 +310,11 @@ func testFailedAnswers(t *testing.T, in *inbox) {
 	in.see("Your token may not answer this question.", "one of its approvers")
 
 	// The answer arrives, and its response is lost.
-	in.site.front.answers.Store("AnswerJob", answer(func(request string) (int, any) {
-		if response, err := http.Post("http://"+in.site.Nodes[0].HTTPAddr()+"/api/v1/AnswerJob", "application/json", strings.NewReader(request)); err == nil {
-			response.Body.Close()
-		}
-		return http.StatusGatewayTimeout, map[string]string{"code": "OutcomeUnknown"}
-	}))
+	in.site.loseResponse("AnswerJob")
 	in.holdList()
 	in.press(kb.Enter)
 	in.see("It is safe to send it again.")
 	in.returns("code-1", `"UPPER"`)
-	in.site.front.answers.Delete("AnswerJob")
 	in.press(kb.Enter)
 	in.see("Your answer is recorded.")
 

@@ -331,12 +331,12 @@ func testRepairs(t *testing.T, s *site, b *browser) {
 	b.see("Generation finished as cancelled", "continued it", "it is needed", "Queued for the next available worker")
 	b.open("processes?status=cancelled&kind=fax")
 	b.click("Continue")
-	b.see("2 of 3 continued, 1 rejected (once)", "3 × fax: cancelled")
+	b.see("2 of 3 continued, 1 rejected (at-most-once work would run again)", "3 × fax: cancelled")
 	b.fill("reason", "all are needed")
 	b.click("Start")
 	b.see("Bulk operation 1", "done", "2 of 3 continued", "all are needed")
 	b.open("bulks?id=1")
-	b.see("fax-4: once")
+	b.see("fax-4: at-most-once work would run again")
 	b.picture()
 }
 
@@ -379,6 +379,12 @@ func testBroken(t *testing.T, s *site, b *browser) {
 	b.see("All 3 nodes are up")
 	s.Stop(1)
 	b.see("n2 is unreachable.")
+	for _, address := range []string{"nodes", ""} {
+		b.open(address)
+		b.see("n2 unreachable: ")
+		b.await("the error has no text of gRPC", `!/call node|rpc error|desc =|transport:/.test(document.body.innerText)`)
+		b.pictureAt("one node is down" + address)
+	}
 	s.Stop(2)
 	b.see("No leader.")
 	b.picture()

@@ -169,7 +169,7 @@ func testRerun(t *testing.T, s *site, b *browser) {
 	b.open("processes?status=failed&kind=payroll")
 	b.click("Continue")
 	b.fill("rerun", "pya *")
-	b.see("1 rejected (no_such_step)")
+	b.see("1 rejected (no recorded call has that name)")
 	b.fill("rerun", "pay *\n")
 	b.see("1 of 1 continued", "Warning: The named calls")
 	b.fill("reason", "pay the rest")

@@ -26,6 +26,7 @@ func TestRoles(t *testing.T) {
 	}{
 		{"buttons", testButtonsOfRoles},
 		{"approver", testApprover},
+		{"dialogs", testDialogsOfRoles},
 		{"locked budget", testLockedBudget},
 		{"a repair names approvers, and keeps the duration", testRepairFromAQuestion},
 	} {
@@ -65,10 +66,11 @@ func testButtonsOfRoles(t *testing.T, s *site, b *browser) {
 	s.fail(t, "failed", "full", "no rooms left")
 	check(t, work.SetSchedule(t.Context(), s, work.ScheduleSpec{Name: "yearly", Times: "0 3 1 7 *", Kind: "report"}))
 	check(t, s.SetLimit(t.Context(), registry.LimitTarget{Key: "api"}, registry.Limit{Running: new(uint64(1))}))
-	pages := [...]string{"process?id=running", "process?id=delayed", "process?id=failed", "schedules", "limits", "failures"}
+	s.holdLock(t, "leader", "host-a")
+	pages := [...]string{"process?id=running", "process?id=delayed", "process?id=failed", "schedules", "limits", "failures", "lock?name=leader"}
 	for role, buttons := range map[registry.Role][len(pages)]string{
-		registry.RoleOperator:  {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Repair", "Run,Pause", "Pause", "Continue,Restart"},
-		registry.RoleApp:       {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Repair", "Run"},
+		registry.RoleOperator:  {"Signal,Take from worker,Cancel", "Release,Signal,Cancel", "Repair", "Run,Pause", "Pause", "Continue,Restart", "Take from holder"},
+		registry.RoleApp:       {"Signal,Cancel", "Release,Signal,Cancel", "Repair", "Run"},
 		registry.RoleSubmitter: {"Signal", "Signal"},
 		registry.RoleObserver:  {},
 	} {
@@ -133,6 +135,63 @@ func testApprover(t *testing.T, s *site, b *browser) {
 			b.clickRow("Refund?, question, " + decision)
 			b.panelHas("Answered by\ntoken/finance")
 			b.picture()
+		})
+	}
+}
+
+// testDialogsOfRoles confirms every answer, repair and bulk operation that a role is offered.
+func testDialogsOfRoles(t *testing.T, s *site, b *browser) {
+	s.runWorker(t, func(w *work.Worker) {
+		work.Handle(w, "leave", func(ctx context.Context, run *work.Run, _ any) (bool, error) {
+			return work.QuestionWith[bool](ctx, run, "approve", time.Hour, work.Prompt{Title: "Leave?"}).Await(ctx)
+		})
+	})
+	for role, may := range map[registry.Role]struct{ answer, repair, bulk bool }{
+		registry.RoleOperator:  {answer: true, repair: true, bulk: true},
+		registry.RoleApp:       {answer: true, repair: true},
+		registry.RoleSubmitter: {answer: true},
+		registry.RoleApprover:  {answer: true},
+		registry.RoleObserver:  {},
+		registry.RoleMonitor:   {},
+		registry.RoleArchiver:  {},
+		registry.RoleBackup:    {},
+	} {
+		t.Run(role.String(), func(t *testing.T) {
+			b := b.in(t)
+			b.logIn(s, "ben", role)
+			name := "of-" + role.String()
+			in := &inbox{b, s, name}
+			in.ask("leave", name, nil)
+			in.openOwn()
+			if may.answer {
+				b.click("Approve: Leave?, " + name)
+				in.returns(name, "true")
+			} else {
+				b.offers(".question button", "")
+			}
+
+			s.submitFailed(t, name, name+"-single")
+			b.open("process?id=" + name + "-single")
+			if may.repair {
+				b.click("Repair")
+				b.fill("reason", "the service is back")
+				b.click("Continue job")
+				b.see("Repaired")
+			} else {
+				b.offers(".actions button", "")
+			}
+
+			s.submitFailed(t, name, name+"-bulk")
+			b.open("processes?status=failed&kind=" + name)
+			if may.bulk {
+				b.click("Continue all matching")
+				b.fill("reason", "the service is back")
+				b.click("Start")
+				b.focused("h1", "Bulk operations")
+				b.see("1 of 1 continued", "token/ben")
+			} else {
+				b.offers(".matching button", "")
+			}
 		})
 	}
 }

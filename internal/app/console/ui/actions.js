@@ -10,7 +10,7 @@ import { fromField, short, toField } from './text.js'
 import { cleanupMs, count, noun, span } from './words.js'
 
 // actionsOf returns what can be done to a process now.
-// method is the call whose roles may do it, which is narrower than AppendEvent or Batch.
+// method is the call whose roles may do it, which is narrower than AppendEvent or Batch. Only an operator and the holder get the lease token.
 export function actionsOf(record, lease, history) {
   const id = record.id
   if (record.status.state === 'completed') return record.runs?.failure_of ? [] : [{ name: 'Retry', method: 'RetryJob', act: () => retry(record) }]
@@ -19,7 +19,7 @@ export function actionsOf(record, lease, history) {
   return [
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', method: 'UpdateProcess', act: () => runNow(id, noun(record)) },
     signals(record).length > 0 && { name: 'Signal', method: 'SignalJob', act: () => signal(record) },
-    lease && record.view.phase !== 'queued' && { name: 'Take from worker', method: 'ReleaseForRetry', act: () => release(id, lease, noun(record)) },
+    lease?.lease_token && record.view.phase !== 'queued' && { name: 'Take from worker', method: 'ReleaseForRetry', act: () => release(id, lease, noun(record)) },
     { name: 'Cancel', method: 'CancelJob', act: () => cancel(record, noun(record)) },
   ].filter(Boolean)
 }
@@ -32,7 +32,7 @@ const cancel = ({ id, runs, policy, descendants }, job) => ask({
     descendants?.running && `This also cancels ${count(descendants.running, 'unfinished descendant')}.`,
   ].filter(Boolean).join(' '),
   button: `Cancel ${job}`, keep: `Keep ${job}`,
-  act: ({ reason }, key) => call('AppendEvent', {
+  act: ({ reason }, { id: key }) => call('AppendEvent', {
     process_id: id, request: { event_type: 'process.cancel_requested', payload: { reason }, replay: { key: `cancel:${key}` } },
   }),
 })
@@ -43,7 +43,7 @@ const runNow = (id, job) => ask({
   title: `Release ${short(id)}?`,
   text: `Cuts short the delay, backoff or suspension of this ${job}, so that the next available worker runs it. Limits and pauses still apply.`,
   button: `Release ${job}`,
-  act: ({ reason }, key) => call('Batch', { operations: [{ update_process: { process_id: id, not_before: {} } }, resumed(id, reason, key)] }),
+  act: ({ reason }, session) => call('Batch', { operations: [{ update_process: { process_id: id, not_before: {} } }, resumed(id, reason, session.id)], session }),
 })
 
 const release = (id, lease, job) => take(id, lease, job,
@@ -55,6 +55,11 @@ const take = (id, lease, what, effect) => ask({
   title: `Take ${short(id)} from ${short(lease.owner.owner_id)}?`,
   text: `${effect} ${short(lease.owner.owner_id)} may keep acting until a renewal fails, and without a connection until its lease would have expired: up to one TTL after you confirm.`,
   button: `Take ${what}`,
+  // The cluster ignores the release of a lease that has ended.
+  async verify() {
+    const current = await call('GetProcessLease', { process_id: id })
+    if (current?.lease_token !== lease.lease_token) throw new Error(`That lease has ended, so nothing was taken. Close this dialog to see who holds the ${what} now.`)
+  },
   act: ({ reason }) => call('ReleaseForRetry', {
     completion: { process_id: id, lease_token: lease.lease_token }, failure: { code: 'released', message: reason },
   }),
@@ -85,7 +90,7 @@ function signal(record) {
         : field('Type', h('select', { name: 'type' }, types.map((type) => h('option', { value: toField(type) }, type)))),
       valueField('true'),
     ],
-    act({ name, type, value, reason }, key) {
+    act({ name, type, value, reason }, { id: key }) {
       let payload = typedValue(value)
       if (named) payload = { name, value: payload, reason }
       return call('AppendEvent', { process_id: record.id, request: { event_type: named ? 'work.signal' : fromField(type), payload, replay: { key: `signal:${key}` } } })

@@ -14,10 +14,11 @@ export const token = {
 // CallError is a refusal of the API: see docs/reference/errors.md. Its code is Unreachable if
 // there was no answer, and SessionEnded if the user must sign in at a proxy again.
 export class CallError extends Error {
-  constructor(code, message, field) {
+  constructor(code, message, { field, definite } = {}) {
     super(message)
     this.code = code
     this.field = field
+    this.inDoubt = definite === false // a write may have been applied
   }
 }
 
@@ -30,7 +31,7 @@ export const now = () => Date.now() + ahead
 const address = (method) => method.startsWith('journal/') || method === 'caller.json' ? method : `../api/v1/${method}`
 
 const unreachable = () => {
-  throw new CallError('Unreachable', 'This node is unreachable.')
+  throw new CallError('Unreachable', 'This node is unreachable.', { definite: false })
 }
 
 async function bodyOf(response, method) {
@@ -38,7 +39,7 @@ async function bodyOf(response, method) {
   try {
     return text ? parse(text) : null
   } catch {
-    throw new CallError('Internal', `Cannot parse the response to ${method}.`)
+    throw new CallError('Internal', `Cannot parse the response to ${method}.`, { definite: false })
   }
 }
 
@@ -46,7 +47,7 @@ async function bodyOf(response, method) {
 async function errorOf(response) {
   const text = await response.text().catch(unreachable)
   if (response.status === 403 && response.headers.get('Content-Type')?.startsWith('text/plain')) {
-    return { code: 'PermissionDenied', message: text.trim() }
+    return { code: 'PermissionDenied', message: text.trim(), definite: true }
   }
   try {
     return parse(text)
@@ -78,7 +79,7 @@ export async function request(method, options) {
   if (response.ok) return response
   const error = await errorOf(response)
   if (!secret) checkSession(response, error)
-  throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`), error?.field)
+  throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`), { definite: false, ...error })
 }
 
 export async function call(method, fields = {}) {
@@ -131,3 +132,16 @@ export const forget = () => kept.clear()
 export const optional = (answer) => answer.catch((error) => {
   if (error.code !== 'PermissionDenied') throw error
 })
+
+// readAll returns every page of a list, or nothing if the token may not read it.
+export async function readAll(method, member) {
+  let records
+  let token = ''
+  do {
+    const page = await optional(readKept(method, { page: { size: 1000, token } }))
+    if (!page) return undefined
+    records = [...records ?? [], ...page[member]]
+    token = page.next_page_token
+  } while (token)
+  return records
+}

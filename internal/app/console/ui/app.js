@@ -128,6 +128,10 @@ function failed(error) {
   // What was known is worth more than an empty page.
   if (known) return say([`${error.message} Showing the last data received.`, error.advice && [' ', error.advice]])
   say('')
+  const { page, params } = here()
+  if (error.code === 'InvalidArgument' && page.filterForm) {
+    return update(main, h('section', { class: 'lead short' }, h('h1', {}, page.title(params))), page.filterForm(params), h('p', { class: 'problem', role: 'alert' }, error.message))
+  }
   update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Job'} not found.` : error.heading ?? 'The request failed.')),
     h('p', {}, error.message),
     error.advice && h('p', {}, error.advice)))

@@ -1,6 +1,6 @@
 // The limits, pauses, schedules and repairs that bear on what a page shows, a line for each.
 
-import { optional, readKept } from './api.js'
+import { readAll } from './api.js'
 import { bulkLine } from './bulks.js'
 import { h } from './dom.js'
 import { keyInUse, limitLine } from './limits.js'
@@ -8,20 +8,8 @@ import { scheduleLine } from './schedules.js'
 import { number } from './words.js'
 
 // A token for some kinds may read none of these, and sees its pages without them.
-async function all(method, member) {
-  let records
-  let token = ''
-  do {
-    const page = await optional(readKept(method, { page: { size: 1000, token } }))
-    if (!page) return undefined
-    records = [...records ?? [], ...page[member]]
-    token = page.next_page_token
-  } while (token)
-  return records
-}
-
 const loadAll = async () => {
-  const [limits, schedules = [], bulks = []] = await Promise.all([all('ListLimits', 'limits'), all('ListSchedules', 'schedules'), all('ListBulks', 'bulks')])
+  const [limits, schedules = [], bulks = []] = await Promise.all([readAll('ListLimits', 'limits'), readAll('ListSchedules', 'schedules'), readAll('ListBulks', 'bulks')])
   return { limits, schedules, bulks: bulks.filter((bulk) => !bulk.ended_at_ms) }
 }
 

@@ -1,6 +1,6 @@
 // The one question before each action.
 
-import { forget } from './api.js'
+import { call, forget } from './api.js'
 import { announce, go, refresh } from './app.js'
 import { may } from './caller.js'
 import { field, h, showDialog, update } from './dom.js'
@@ -12,17 +12,19 @@ const typingPauseMs = 250
 
 // ask shows a dialog, and acts when it is confirmed. text tells what will happen, and to
 // how many. If it is a function, it asks the cluster, and nobody can confirm before the
-// answer is there. act gets the fields and a key, which stays the same when somebody tries
-// again, so that nothing happens twice. If act returns an address, that page is opened.
+// answer is there. verify throws if the dialog no longer shows the truth. act gets the fields
+// and a request ID, which stays the same after a lost response, so that nothing happens twice.
+// If act returns an address, that page is opened.
 // choices are the fields that text depends on: it gets their values, and is called again when
 // they change. It may return { plan, warnings, button }. The first two go above and below them.
 /**
  * @typedef {Record<string, string>} Values
+ * @typedef {{id: string, sequence: number, floor: number}} Session
  * @param {{title: string, text: string | ((values: Values) => Promise<unknown>), button: string, keep?: string,
- *   choices?: unknown[], fields?: unknown[], reason?: boolean, act: (values: Values, key: string) => unknown}} options
+ *   choices?: unknown[], fields?: unknown[], reason?: boolean, verify?: (values: Values) => Promise<void>, act: (values: Values, session: Session) => unknown}} options
  */
-export function ask({ title, text, button, keep = 'Not now', choices = [], fields = [], reason = true, act }) {
-  const key = random(8)
+export function ask({ title, text, button, keep = 'Not now', choices = [], fields = [], reason = true, verify, act }) {
+  let pending // the request ID of a write whose outcome is unknown
   const problem = h('p', { class: 'problem', role: 'alert' })
   const leave = h('button', { type: 'button', onclick: () => dialog.close() }, keep)
   const send = h('button', { class: 'strong' }, button)
@@ -31,6 +33,8 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
   // In a small window the buttons stay in view, and the warnings may not.
   const reminder = h('button', { type: 'button', class: 'quiet reminder', hidden: true, onclick: () => warned.scrollIntoView() }, 'Read the warning first')
   const chosen = h('div', { class: 'choices', oninput: () => schedulePreview(typingPauseMs) }, choices)
+  const inputs = h('div', { class: 'inputs' }, chosen, warned, fields,
+    reason && field('Reason', h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })))
   const values = () => Object.fromEntries(new FormData(send.form))
   let timer
   let previews = Promise.resolve() // one at a time
@@ -54,26 +58,29 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
     event.preventDefault()
     const focused = document.activeElement
     send.disabled = true
-    chosen.inert = true
+    inputs.inert = true
     update(problem)
+    let session = pending
     try {
-      const next = await act(values(), key)
+      if (!pending) await verify?.(values())
+      session ??= { id: (await call('OpenSession')).session_id, sequence: 1, floor: 1 }
+      const next = await act(values(), session)
       dialog.close()
       forget()
       announce('Done.')
       typeof next === 'string' ? go(next) : refresh()
     } catch (error) {
-      update(problem, error.message)
+      if (error.inDoubt) pending = session
+      update(problem, error.message, pending && ' The action may have been applied. It is safe to confirm again.')
       send.disabled = false
-      chosen.inert = false
-      focused.focus()
+      inputs.inert = Boolean(pending) // a repeat must be the same request
+      const refocused = pending ? send : focused
+      refocused.focus()
       problem.scrollIntoView({ block: 'nearest' })
     }
   }
   const dialog = showDialog({ 'aria-labelledby': 'asked', 'aria-describedby': 'told' }, h('form', { onsubmit },
-    h('h2', { id: 'asked' }, title), told, chosen, warned, fields,
-    reason && field('Reason', h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })),
-    problem,
+    h('h2', { id: 'asked' }, title), told, inputs, problem,
     h('div', { class: 'buttons' }, reminder, leave, send)))
   // The Enter that opened the dialog must not confirm it too, if it is held down.
   const first = dialog.querySelector('input:not([type=checkbox]), select, textarea') ?? leave
@@ -82,4 +89,6 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
 
 // action is the button of an action. A screen reader hears what it is for, since a page
 // may have many of one name. There is no button unless the user may call method.
-export const action = (method, name, of, onclick) => may(method) && h('button', { type: 'button', 'data-key': name, 'aria-label': of && `${name} ${of}`, onclick }, name)
+// While another page or filter is loading, the buttons still belong to the previous one, and do nothing.
+export const action = (method, name, of, act) => may(method) &&
+  h('button', { type: 'button', 'data-key': name, 'aria-label': of && `${name} ${of}`, onclick: ({ target }) => target.closest('main[aria-busy]') || act() }, name)

@@ -6,7 +6,8 @@ import { may } from './caller.js'
 import { fact, field, h, pager } from './dom.js'
 import { processLink } from './links.js'
 import { rerunField, rerunOf } from './repair.js'
-import { ago, author, count, number, within } from './words.js'
+import { spaced } from './text.js'
+import { ago, author, count, instant, number, within } from './words.js'
 
 export const title = () => 'Bulk operations'
 export const every = 1000
@@ -20,6 +21,28 @@ const actions = {
   cancel: { name: 'Cancel', done: 'asked to cancel', effect: 'Those that no worker is running are canceled immediately.' },
 }
 
+// The reasons of spec A33. A newer node may give others.
+const reasons = {
+  pruned: 'deleted in the meantime',
+  other_life: 'repaired or submitted again in the meantime',
+  ended: 'finished in the meantime',
+  recovered: 'no longer matching the filter',
+  lock: 'now a lock',
+  event_refused: 'the event log rejected the cancellation',
+  once: 'at-most-once work would run again',
+  externally_owned: 'externally owned, so no worker would run the job',
+  no_such_step: 'no recorded call has that name',
+  needs_from: 'unsafe to continue this way: open Repair on the job to see why',
+  running: 'a child that would be spawned again is still running',
+  retried: 'a retry has made a copy: repair the right one',
+  duplicate: 'another job has the unique key',
+  failure_handler: 'a failure handler has not finished',
+  stale_failure: 'the failure to handle has been repaired or deleted',
+  handled: 'the parent has proceeded without the job',
+  parent_finished: 'the parent has finished or is being canceled: continue the parent',
+}
+const reasonText = (reason) => reasons[reason] ?? reason
+
 const sum = (counts) => counts.reduce((all, { count }) => all + count, 0)
 
 function progress({ action, done, selecting, selected, children, refused }) {
@@ -27,7 +50,7 @@ function progress({ action, done, selecting, selected, children, refused }) {
   return [
     `${number(done)} of ${number(selected)} ${actions[action]?.done ?? action}`,
     children > 0 && `with ${count(children, 'child', 'children')}`,
-    ...refused.map((reason) => `${number(reason.count)} rejected (${reason.name})`),
+    ...refused.map((reason) => `${number(reason.count)} rejected (${reasonText(reason.name)})`),
   ].filter(Boolean).join(', ')
 }
 
@@ -55,6 +78,13 @@ function readiness(action, { delayed, first_due_ms: first, last_due_ms: last }, 
 
 const rerunWarning = 'The named calls run again even if they had finished, or if later calls have replaced them. Check the plan of one job first.'
 
+// filterText names every field of a filter, as DescribeBulk does for an operation that has started.
+const filterText = (filter) => Object.entries(filter).map(([name, value]) => {
+  const words = name.replace(/_ms$/, '').replaceAll('_', ' ')
+  if (name === 'labels') return `label ${spaced(Object.entries(value).flat().join('='))}`
+  return value === true ? `${words} only` : `${words} ${name.endsWith('_ms') ? instant(value) : spaced(String(value))}`
+}).join(', ')
+
 const begin = (spec, group) => ask({
   title: `${actions[spec.action].name} all ${group ? `jobs of “${group}”` : 'matching jobs'}?`,
   async text(values) {
@@ -63,13 +93,13 @@ const begin = (spec, group) => ask({
     const done = preview.selected - sum(preview.refused)
     const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ') + (preview.causes.length > 5 ? '; and other causes' : '')
     const plan = `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${readiness(spec.action, preview, done)}${causes}`
-    return { plan, warnings: [rerun && rerunWarning] }
+    return { plan: [h('p', {}, h('b', {}, `Filter: ${filterText(spec.filter)}.`)), h('p', {}, plan)], warnings: [rerun && rerunWarning] }
   },
   choices: spec.action === 'continue' ? [rerunField()] : [],
   fields: [field('Spread', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
   button: 'Start',
-  async act({ reason, over, ...values }) {
-    await call('StartBulk', { spec: { ...spec, rerun: rerunOf(values), reason, over_ms: Number(over) } })
+  async act({ reason, over, ...values }, session) {
+    await call('StartBulk', { spec: { ...spec, rerun: rerunOf(values), reason, over_ms: Number(over) }, session })
     return 'bulks'
   },
 })
@@ -86,7 +116,7 @@ export function show({ bulks, refusals, next_page_token: next }, params) {
     bulks.length > 0 ? h('section', { class: 'cards' }, bulks.map(card))
       : h('p', { class: 'empty' }, 'No bulk operations.', may('StartBulk') && [' To start one, ', h('a', { href: 'processes?status=failed' }, 'filter jobs'), ' and choose an action under “All matching”.']),
     refusals && h('section', {}, h('h2', {}, 'Rejected'), refusals.map(({ process_id: id, reason, other_id: other }) =>
-      h('p', { 'data-key': id }, processLink(id), `: ${reason}${reason === 'parent_finished' ? ' (continue its parent instead)' : ''} `, other && processLink(other)))),
+      h('p', { 'data-key': id }, processLink(id), `: ${reasonText(reason)} `, other && processLink(other)))),
     pager(params, next, pageSize),
   ]
 }

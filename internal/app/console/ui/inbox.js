@@ -74,7 +74,7 @@ let draft = { visit: 0, texts: /** @type {Record<string, string>} */ ({}) }
  * @param {URLSearchParams} params
  * @param {string[]} kinds
  */
-function filterForm(params, kinds) {
+export function filterForm(params, kinds = []) {
   if (draft.visit !== visit()) draft = { visit: visit(), texts: { kind: toField(params.get('kind') ?? ''), label: toField(params.get('label') ?? '') } }
   const { texts } = draft
   /** @type {(name: string, props: object) => Element} */

@@ -1,6 +1,6 @@
 // The limits and pauses: how full each key is, and how much work waits for it.
 
-import { call, now, read, readKept } from './api.js'
+import { call, now, read, readAll, readKept } from './api.js'
 import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
 import { kindAddress, processLink } from './links.js'
@@ -17,8 +17,14 @@ const pageSize = 100
 export async function load(params) {
   const page = { size: pageSize, token: params.get('page') ?? '' }
   const answer = await (params.has('prefix') ? read('ListLimitKeys', { prefix: params.get('prefix'), page }) : read('ListLimits', { page }))
-  return { records: answer.limits ?? answer.keys, next: answer.next_page_token }
+  const limits = answer.keys?.some(({ paused }) => paused) && await readAll('ListLimits', 'limits') || []
+  const records = answer.limits ?? answer.keys.map((record) => ({ ...record, pausedUnder: pausedPrefix(record, limits) }))
+  return { records, next: answer.next_page_token }
 }
+
+// pausedPrefix returns the prefix whose pause a key inherits. Resuming the key would not end that pause.
+const pausedPrefix = ({ key }, limits) => !limits.some((own) => own.paused && !own.each && own.key === key) &&
+  limits.findLast((prefix) => prefix.paused && prefix.each && key.startsWith(prefix.key))?.key
 
 export function show({ records, next }, params) {
   const prefix = params.get('prefix')
@@ -53,11 +59,11 @@ const pausedBy = ({ by, at_ms: at, until_ms: until, reason }) =>
 const kindOf = ({ key, each }) => !each && key.startsWith('kind/') && key.slice('kind/'.length)
 
 function card(record) {
-  const { key, each, limit, paused } = record
+  const { key, each, limit, paused, pausedUnder } = record
   const kind = kindOf(record)
   return h('article', { 'data-key': `${key} ${each}`, 'data-row': true },
     h('h2', {}, each || kind ? h('a', { href: each ? keysAddress(key) : kindAddress(kind) }, short(key)) : short(key), each && h('span', {}, 'per key')),
-    paused && h('p', { class: 'alarm' }, `Paused ${pausedBy(paused)}`),
+    paused && h('p', { class: 'alarm' }, 'Paused ', pausedUnder && ['with all keys under ', h('a', { href: 'limits' }, short(pausedUnder)), ' '], pausedBy(paused)),
     h('dl', {},
       fact('Running', running(record)),
       fact('Starts', starts(record)),
@@ -70,7 +76,7 @@ function card(record) {
       record.held_back > 0 && fact('Throttled', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
       limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
     // An operator's pause replaces that of a step, and lasts until it is resumed.
-    h('div', { class: 'actions' }, pauseButton(record), paused?.until_ms && action('PauseLimit', 'Pause', short(key), () => pause(record))))
+    !pausedUnder && h('div', { class: 'actions' }, pauseButton(record), paused?.until_ms > 0 && action('PauseLimit', 'Pause', short(key), () => pause(record))))
 }
 
 export function limitLine(record) {

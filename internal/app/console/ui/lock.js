@@ -11,7 +11,7 @@ import { shellOperand, short, spaced } from './text.js'
 import { instant, number, span } from './words.js'
 
 /**
- * @typedef {{owner: {owner_id: string}, fencing_token: number, claimed_at_epoch_ms: number, expires_at_epoch_ms: number}} Lease
+ * @typedef {{owner: {owner_id: string}, lease_token?: string, fencing_token: number, claimed_at_epoch_ms: number, expires_at_epoch_ms: number}} Lease
  * @typedef {{owner_id: string, fencing_token: number, claimed_at_ms: number, ended_at_ms: number, code?: string, message?: string}} PastLease
  *
  * @typedef {object} Data
@@ -55,7 +55,7 @@ export function show(data) {
     h('section', { class: 'lead process' },
       h('h1', {}, fullName(name)),
       h('p', {}, mark('lock'), h('span', {}, summary(data))),
-      h('div', { class: 'actions' }, lease && action('ReleaseForRetry', 'Take from holder', null, () => evict(name, lease)))),
+      h('div', { class: 'actions' }, Boolean(lease?.lease_token) && action('ReleaseForRetry', 'Take from holder', null, () => evict(name, lease)))),
     record && h('dl', { class: 'figures', 'data-key': 'figures' },
       fact('Kind', fullName(record.identity.kind)),
       lease && [

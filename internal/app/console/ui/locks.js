@@ -93,7 +93,7 @@ const waiters = ({ waiter_count: total = 0, waiters: [next] = [] }) => next && [
 let draft = { visit: 0, prefix: '', held: false }
 
 /** @param {URLSearchParams} params */
-function filterForm(params) {
+export function filterForm(params) {
   if (draft.visit !== visit()) draft = { visit: visit(), prefix: toField(params.get('prefix') ?? ''), held: Boolean(params.get('held')) }
   /** @param {Event} event */
   function apply(event) {

@@ -12,6 +12,7 @@ import { count } from './words.js'
 
 export const title = (params) => params.get('kind') ? `Jobs: ${short(params.get('kind'))}` : 'Jobs'
 export const every = 5000
+export const filterForm = queryForm
 
 const pageSize = 100
 
@@ -39,7 +40,7 @@ export function show({ records, total, children, next_page_token: next, restarte
   return [
     h('section', { class: 'lead short inline' }, h('h1', {}, title(params)),
       query.filter.kind && h('p', {}, h('a', { href: `activity?kind=${encodeURIComponent(query.filter.kind)}` }, 'Throughput and latency'))),
-    queryForm(query, params, kinds),
+    queryForm(params, kinds),
     around && h('div', { class: 'compact', 'data-key': 'around' }, around),
     h('div', { class: 'actions matching', 'data-key': 'matching' },
       h('h2', {}, totalTold(total), children > 0 && h('a', { href: changed(params, { roots: '0', page: null }) }, `Include ${count(children, 'child', 'children')}`)),

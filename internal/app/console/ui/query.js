@@ -1,6 +1,6 @@
 // Which processes a list shows: as an address, as a query for the cluster, and as a form.
 
-import { now } from './api.js'
+import { CallError, now } from './api.js'
 import { go } from './app.js'
 import { field, h, narrow } from './dom.js'
 import { fromField, toField } from './text.js'
@@ -23,11 +23,12 @@ export function withDefaultRoots(params) {
   return new URLSearchParams({ ...Object.fromEntries(params), roots: '1' })
 }
 
+const defaultStatus = (params) => params.get('time') === 'ended' || ['look', 'id', 'cause'].some((name) => params.get(name)) ? 'any' : 'running'
+
 // queryOf throws for what it cannot read. To leave that out would select more than was meant.
 export function queryOf(params) {
-  const look = Boolean(params.get('look'))
   const moment = oneOf(params, 'time', moments, 'registered')
-  const filter = { status: oneOf(params, 'status', statuses, look || moment === 'ended' || params.get('id') || params.get('cause') ? 'any' : 'running') }
+  const filter = { status: oneOf(params, 'status', statuses, defaultStatus(params)) }
   for (const [name, member] of Object.entries(texts)) if (params.get(name)) filter[member] = params.get(name)
   if (oneOf(params, 'roots', { 0: 'all', 1: 'roots only' }, '0') === '1') filter.roots = true
   if (params.get('version')) filter.handler_version = versionOf(params)
@@ -35,7 +36,7 @@ export function queryOf(params) {
   const since = Math.max(instant(params, 'since'), lastBegins(params))
   if (since) filter[`${moment}_since_ms`] = since
   if (params.get('until')) filter[`${moment}_until_ms`] = instant(params, 'until')
-  return { filter, order: oneOf(params, 'order', orders, 'newest'), needs_look: look }
+  return { filter, order: oneOf(params, 'order', orders, 'newest'), needs_look: Boolean(params.get('look')) }
 }
 
 // labelOf reads name=value.
@@ -45,7 +46,7 @@ export function labelOf(text) {
 }
 
 function unreadable(params, name, wanted) {
-  throw new Error(`Invalid URL parameter ${name}=${params.get(name)}. Use ${wanted}.`)
+  throw new CallError('InvalidArgument', `Invalid filter ${name}=${params.get(name)}. Use ${wanted}.`)
 }
 
 function oneOf(params, name, choices, usual) {
@@ -78,10 +79,10 @@ const local = (ms) => ms ? new Date(ms - new Date(ms).getTimezoneOffset() * 60_0
 
 const rare = ['key', 'id', 'owner', 'cause', 'version', 'time', 'since', 'until']
 
-export function queryForm(query, params, kinds) {
+export function queryForm(params, kinds = []) {
   const text = (name, placeholder, more) => h('input', { name, placeholder, value: toField(params.get(name) ?? ''), autocomplete: 'off', spellcheck: 'false', autocapitalize: 'off', ...more })
   const choice = (name, choices, chosen) => h('select', { name }, Object.entries(choices).map(([value, words]) => h('option', { value, selected: value === chosen }, words)))
-  const time = (name) => h('input', { name, type: 'datetime-local', step: 'any', max: '9999-12-31T00:00', value: local(instant(params, name)) })
+  const time = (name) => h('input', { name, type: 'datetime-local', step: 'any', max: '9999-12-31T00:00', value: local(Date.parse(params.get(name))) })
   const last = params.get('last') ?? ''
   const used = [...rare, ...narrow.matches ? ['code', 'label', 'last', 'order', 'look'] : []].filter((name) => params.get(name)).length
   // A phone has room for two fields.
@@ -89,13 +90,13 @@ export function queryForm(query, params, kinds) {
     field('Error code', text('code', 'any code')),
     field('Label', text('label', 'name=value')),
     field('Time', choice('last', { ...lasts, [last]: lasts[last] ?? `Last ${last}` }, last)),
-    field('Sort', choice('order', orders, query.order)),
-    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs attention')),
-    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'roots', value: '1', checked: Boolean(query.filter.roots) }), h('span', {}, 'Roots only')),
+    field('Sort', choice('order', orders, params.get('order'))),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: Boolean(params.get('look')) }), h('span', {}, 'Needs attention')),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'roots', value: '1', checked: withDefaultRoots(params).get('roots') === '1' }), h('span', {}, 'Roots only')),
   ]
   return h('form', { class: 'filter jobs', 'data-key': 'filter', 'aria-label': 'Filter', onsubmit: apply, onchange: apply },
     h('div', {},
-      field('Status', choice('status', statuses, query.filter.status)),
+      field('Status', choice('status', statuses, params.get('status') || defaultStatus(params))),
       field('Kind', text('kind', 'any', { list: 'kinds' })),
       !narrow.matches && common),
     h('details', { open: used > 0 && !narrow.matches }, h('summary', {}, narrow.matches ? 'More' : 'More filters', used > 0 && ` (${used})`), h('div', {},
@@ -106,8 +107,8 @@ export function queryForm(query, params, kinds) {
       field('Caused by', text('cause', 'job ID')),
       field('Handler version', text('version', 'any', { inputmode: 'numeric' })),
       field('Time range applies to', choice('time', moments, params.get('time') || 'registered')),
-      field(`From (${zone(instant(params, 'since') || now())})`, time('since')),
-      field(`Until (${zone(instant(params, 'until') || now())})`, time('until')))),
+      field(`From (${zone(Date.parse(params.get('since')) || now())})`, time('since')),
+      field(`Until (${zone(Date.parse(params.get('until')) || now())})`, time('until')))),
     h('datalist', { id: 'kinds' }, kinds.map((kind) => h('option', { value: toField(kind) }))),
     // Enter needs a button. Nobody else does: each change is applied.
     h('button', { hidden: true }, 'Show'))

@@ -12,7 +12,7 @@ import { count, failure, firstFew, noun, number, within } from './words.js'
  * @typedef {import('./history.js').History} History
  * @typedef {import('./history.js').ProcessRecord} ProcessRecord
  * @typedef {import('./ask.js').Values} Values
- * @typedef {{plan: unknown, warnings: unknown[]}} Preview
+ * @typedef {{plan: unknown, warnings: unknown[], facts?: unknown}} Preview
  */
 
 /** As registry.MaxRerunNames. */
@@ -114,7 +114,7 @@ async function previewContinue(history, values) {
     ...plan.warnings ?? [],
     ancestor && `${short(ancestor)} has proceeded without it and may have done the work another way.`,
   ]
-  return { plan: lines.map((line) => line && h('p', {}, line)), warnings }
+  return { plan: lines.map((line) => line && h('p', {}, line)), warnings, facts: [plan, children, handled, ancestor] }
 }
 
 /**
@@ -150,7 +150,7 @@ export const retry = (record) => ask({
   text: async () => previewCopy(record),
   button: `Retry ${noun(record)}`,
   fields: [onceField()],
-  act: (values, key) => copy(record, values, key),
+  act: (values, session) => copy(record, values, session.id),
 })
 
 /**
@@ -172,6 +172,7 @@ export function repair(record, history) {
     Promise.allSettled([history.more && history.reading]).then(() => reruns.append(handledFailures(record, history), rerunField()))
   }
   const offered = Object.entries(ways).filter(([way]) => way !== 'copy' || !record.runs?.failure_of)
+  let shown = ''
   ask({
     title: `Repair ${short(record.id)}?`,
     async text(values) {
@@ -181,6 +182,7 @@ export function repair(record, history) {
         const canTick = reruns.querySelector('fieldset') && !rerunOf(values) && error.message.includes('--rerun')
         throw canTick ? new Error(`Tick the handled failures that should run again, such as a failed undo, unless later calls have undone or replaced their work. ${error.message}`) : error
       })
+      shown = JSON.stringify(preview.facts)
       return { ...preview, button: `${values.way === 'restart' ? 'Restart' : 'Continue'} ${noun(record)}` }
     },
     button: `Repair ${noun(record)}`,
@@ -188,6 +190,11 @@ export function repair(record, history) {
       field('How', h('select', { name: 'way', onchange: showFields }, offered.map(([value, text]) => h('option', { value }, text)))),
       reruns, start, another, onceField(),
     ],
-    act: (values, key) => values.way === 'copy' ? copy(record, values, key) : call('ContinueProcess', { process_id: record.id, how: continuationOf(values) }),
+    async verify(values) {
+      const { life } = await call('GetProcess', { process_id: record.id })
+      const same = life === record.life && (values.way === 'copy' || JSON.stringify((await previewContinue(history, values)).facts) === shown)
+      if (!same) throw new Error(`This ${noun(record)} has changed, so it was not repaired. Close this dialog, and review it again.`)
+    },
+    act: (values, session) => values.way === 'copy' ? copy(record, values, session.id) : call('ContinueProcess', { process_id: record.id, how: continuationOf(values), session }),
   })
 }

@@ -93,8 +93,8 @@ const run = (schedule) => ask({
   title: `Run ${short(schedule.name)} now?`,
   text: 'Creates one extra job, like that of the next scheduled run.',
   button: 'Run schedule', reason: false,
-  async act() {
-    const record = await call('RunSchedule', { key: keyOf(schedule) })
+  async act(_, session) {
+    const record = await call('RunSchedule', { key: keyOf(schedule), session })
     return processAddress(record.id)
   },
 })

@@ -3,15 +3,17 @@
 import { stringify } from './json.js'
 
 // The first branch is a bracket that would pass for one of our signs. The selector that
-// gives an emoji its colours is left alone.
-const hidden = /⟨(?=U\+)|(?! |(?<=\p{Extended_Pictographic})\uFE0F)[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]/gu
+// gives an emoji its colours is left alone, and so is the joiner between its parts.
+const hidden = /⟨(?=U\+)|(?! |(?<=\p{Extended_Pictographic})\uFE0F|\uFE0F\u20E3|(?<=[\p{Extended_Pictographic}\p{Emoji_Modifier}]\uFE0F?)\u200D\p{Extended_Pictographic})[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]/gu
+// A non-breaking space between words is ordinary text. JSON and commands escape it, since it differs from a space there.
+const hiddenInText = new RegExp(`(?!(?<=\\S)[\u00A0\u202F]\\S)(?:${hidden.source})`, 'gu')
 
 const hex = (code) => code.toString(16).toUpperCase().padStart(4, '0')
 const sign = (character) => `⟨U+${hex(character.codePointAt(0))}⟩`
 
 // visible puts a sign such as ⟨U+202E⟩ for each character that cannot be seen. dom.js
 // calls it for all text, so pages do not.
-export const visible = (text) => text.replace(hidden, sign)
+export const visible = (text) => text.replace(hiddenInText, sign)
 
 // toField is the text for a field of a form, and fromField takes it back.
 export const toField = (text) => visible(text).replace(/^ | $/g, sign)
@@ -25,7 +27,7 @@ export const spaced = (name) => name.replace(/^ | $| (?= )|(?<= ) /g, '␣')
 
 // short leaves out the middle of a long name, since names often differ at their end.
 export function short(name, most = 48) {
-  const characters = [...spaced(name)]
+  const characters = spaced(name).match(/.\uFE0F?(?:[\u200D\u00A0\u202F].\uFE0F?){0,3}/gsu) ?? [] // joined characters stay together
   if (fitting(characters, most) === characters.length) return characters.join('')
   const tail = fitting([...characters].reverse(), most / 3)
   return [...characters.slice(0, fitting(characters, most * 2 / 3 - 1)), '…', ...characters.slice(characters.length - tail)].join('')

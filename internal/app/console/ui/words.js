@@ -58,7 +58,8 @@ export const firstFew = (words, total = words.length) => list(total > 5 ? [...wo
 export const sentence = (text) => text && (/^\w*\d|^oidc\//.test(text) ? text[0] : text[0].toUpperCase()) + text.slice(1) + (/[.!?]$/.test(text) ? '' : '.')
 
 // reason leaves of an error that went through many hands what happened first.
-export const reason = (text) => text.replace(/ask node .*: ([^:"]+)"?$/, '$1')
+export const reason = (text) => text.replace(/call node .*deadline exceeded.*/, 'no response in time')
+  .replace(/call node .*(?:desc = "?|transport: |connect: )(.*?)"?$/, '$1')
 
 const two = (n) => String(n).padStart(2, '0')
 
