@@ -287,7 +287,7 @@ func TestContinue_AChildOfAParentThatStartedOver(t *testing.T) {
 		"it may spawn it again":    {repair: restart, rejected: true},
 		"it has spawned it again":  {repair: completeWith("ship"), rejected: true},
 		"the child is detached":    {link: registry.ParentLink{Detached: true}, repair: restart, rejected: true},
-		"it has a copy":            {repair: func(f family) { f.add("order-retry-1", "order", "order", nil) }, rejected: true},
+		"it has a copy":            {repair: func(f family) { f.add("order-retry-again", "order", "order", nil) }, rejected: true},
 		"it has completed without": {repair: completeWith("other")},
 		"the child is a cleanup":   {link: registry.ParentLink{Cleanup: true}, repair: restart},
 		"it has not been repaired": {repair: func(family) {}},

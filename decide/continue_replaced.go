@@ -163,19 +163,15 @@ func (r *Registry) proposeCopies(ctx context.Context, decide Decision) (result f
 	return result, err
 }
 
-// checkCopy rejects a numbered copy of a job that could not be restarted either, because it is replaced
-// or a repair below it is running. The leader decides this, so that it holds for every client.
+// checkCopy rejects a numbered copy of a job that is replaced, or whose finished work the copy would
+// repeat. The leader decides this, so that it holds for every client.
 func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry.ProcessRegistration) error {
 	machine, err := machineOf(records)
 	if err != nil {
 		return err
 	}
 	var source *fsm.Life
-	var copiesHaveChildren bool
-	machine.Read(func(v fsm.View) {
-		source = v.SourceOfCopy(job)
-		copiesHaveChildren = v.CopiesHaveChildren(job.Provenance.CausedBy.ProcessID)
-	})
+	machine.Read(func(v fsm.View) { source = v.SourceOfCopy(job) })
 	if source == nil {
 		return nil
 	}
@@ -183,21 +179,7 @@ func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry
 	if refusal := plan.checkSuperseded(source); refusal != nil {
 		return supersededCopyError(source, refusal)
 	}
-	// Only unsuccessful members with children matter. If the copies have none, that leaves the original.
-	members := []*fsm.Life{source}
-	if copiesHaveChildren || originalID(source) != job.Provenance.CausedBy.ProcessID {
-		members = plan.familyOf(source)
-	}
-	for _, member := range members {
-		record := machine.Process(member.ID)
-		if record == nil || record.Descendants == nil || record.Descendants.Running == 0 {
-			continue
-		}
-		if _, err := jobs.CheckRepaired(ctx, plan.list, record, false); err != nil {
-			return err
-		}
-	}
-	return nil
+	return plan.checkNothingFinished(source)
 }
 
 func supersededCopyError(source *fsm.Life, refusal *lifeRefusal) error {

@@ -69,6 +69,9 @@ func (f family) wantRepairs(id string, rejected bool) {
 	want("retry in a batch", err)
 	_, err = f.RegisterProcess(f.Context(), copied)
 	want("retry", err)
+	if err == nil { // a running copy would keep the job's parent from being retried
+		f.fail(copied.ID)
+	}
 }
 
 func TestRepair_OfAReplacedChild(t *testing.T) {

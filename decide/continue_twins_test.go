@@ -1,12 +1,10 @@
 package decide
 
 import (
-	"context"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -68,8 +66,9 @@ func TestContinue_AChildThatRepeatsItsTwin(t *testing.T) {
 	f.add("order", "order", "", nil)
 	f.ship("order")
 	f.fail("order")
-	f.failThrough(f.copyOrder(), "again", detached)
-	f.wantContinue("order-retry-1", "", "")
+	f.add("order-retry-again", "order", "order", nil)
+	f.failThrough("order-retry-again", "again", detached)
+	f.wantContinue("order-retry-again", "", "")
 }
 
 func TestRepair_OfAGrandchildFromFormat3(t *testing.T) {
@@ -101,61 +100,6 @@ func TestContinue_WhileADetachedCompensationRuns(t *testing.T) {
 	f.fail("refund")
 	f.wantContinue("order", "ship", "")
 	f.wantContinue("refund", "", "still owed only if")
-}
-
-func TestRetry_OfAParentWithARepairedChild(t *testing.T) {
-	f := newFamily(t)
-	f.add("order", "order", "", nil)
-	f.failThrough("order", "child", registry.ParentLink{})
-	f.wantContinue("child", "", "")
-	retry := jobs.Retry{Registry: f.Registry}
-	var warnings []string
-	retry.Register = func(_ context.Context, _ registry.ProcessRegistration, got []string) (registry.ProcessRecord, error) {
-		warnings = got
-		return registry.ProcessRecord{}, nil
-	}
-	if _, err := retry.Do(t.Context(), "order"); err == nil || !strings.Contains(err.Error(), "its repair is running") {
-		t.Errorf("while the child runs: %v", err)
-	}
-	f.succeed("child")
-	f.must(retry.Do(t.Context(), "order"))
-	if len(warnings) != 1 || !strings.Contains(warnings[0], "child child") {
-		t.Errorf("the copy has the warnings %q", warnings)
-	}
-}
-
-func TestRetry_OfAJobWithARepairedGrandchild(t *testing.T) {
-	f := newFamily(t)
-	f.add("order", "order", "", nil)
-	f.spawn("order", "pack", "child", registry.ParentLink{})
-	f.failThrough("child", "grandchild", registry.ParentLink{})
-	f.fail("order")
-	f.wantContinue("grandchild", "", "")
-	retry := jobs.Retry{Registry: f.Registry}
-	retry.Register = func(_ context.Context, job registry.ProcessRegistration, _ []string) (registry.ProcessRecord, error) {
-		return registry.ProcessRecord{ProcessRegistration: job}, nil
-	}
-	_, inClient := retry.Do(t.Context(), "order")
-	for _, err := range []error{inClient, byCopy(false)(f, "order")()} {
-		if err == nil || !strings.Contains(err.Error(), "`grandchild` a second time") {
-			t.Errorf("while the grandchild runs: %v", err)
-		}
-	}
-	f.succeed("grandchild")
-	retried, err := retry.Do(t.Context(), "order")
-	if err != nil || len(retried.Warnings) != 1 {
-		t.Errorf("the copy has the warnings %q: %v", retried.Warnings, err)
-	}
-}
-
-func TestRetry_WhileDescendantsAreStillStopping(t *testing.T) {
-	f := newFamily(t)
-	f.add("order", "order", "", nil)
-	f.spawn("order", "pack", "child", registry.ParentLink{})
-	f.spawn("child", "ship", "grandchild", registry.ParentLink{})
-	f.fail("child")
-	f.fail("order")
-	f.must(nil, byCopy(false)(f, "order")())
 }
 
 func TestRestart_WarnsOfAChildThatACopyHasRepaired(t *testing.T) {

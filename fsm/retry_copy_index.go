@@ -24,6 +24,7 @@ const (
 	handledCopies      copyList = "has a failure handler"
 	onceStepCopies     copyList = "at-most-once step"
 	onceJobCopies      copyList = "at-most-once job"
+	copiesWithCalls    copyList = "unsuccessful with a recorded call"
 	newestUnsuccessful copyList = "unsuccessful"
 	newestWithInbox    copyList = "unsuccessful with an inbox"
 	highestNumbers     copyList = "numbered"
@@ -68,6 +69,7 @@ func (p *process) copyKeys(skipped int) (keys []copyKey) {
 	addIf(p.common.OnFailure != "", handledCopies, 0)
 	addIf(p.ranOnce, onceStepCopies, 0)
 	addIf(p.common.Disposition == registry.OwnerBound && (p.firstStarted != nil || p.past != nil), onceJobCopies, 0)
+	addIf(p.unsuccessful() && p.hasRecordedCall(), copiesWithCalls, p.life)
 	addIf(p.unsuccessful(), newestUnsuccessful, p.life)
 	addIf(p.unsuccessful() && p.inbox != nil, newestWithInbox, p.life)
 	number, err := strconv.ParseUint(strings.TrimPrefix(p.id, p.causeID()+rules.RetryMark), 10, 63)
@@ -78,6 +80,25 @@ func (p *process) copyKeys(skipped int) (keys []copyKey) {
 		}
 	}
 	return keys
+}
+
+func (p *process) hasRecordedCall() bool {
+	for _, e := range p.events {
+		if e.EventType == rules.EventStep && !strings.HasPrefix(e.ReplayKey, rules.NoteKey) {
+			return true
+		}
+	}
+	return false
+}
+
+// FamilyWithCalls returns those of a job and its copies that have recorded a call and did not succeed.
+func (v View) FamilyWithCalls(originalID, kind string) (members []*Life) {
+	for p := range v.state.retryFamily(originalID, kind, copiesWithCalls) {
+		if p.unsuccessful() && p.hasRecordedCall() {
+			members = append(members, v.Life(p.id))
+		}
+	}
+	return members
 }
 
 // moveInCopies replaces the old version of a process with the new one. Either may be nil.

@@ -111,10 +111,10 @@ func TestJobRetry_OnceSteps(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := d.run("job", "retry", "j")
-			if (got.code != cmdline.ExitOK) != c.once || strings.Contains(got.stderr, "--include-once") != c.once {
+			if got.code == cmdline.ExitOK {
 				t.Errorf("%+v", got)
 			}
-			if again := d.run("job", "retry", "j", "--again"); (again.code != cmdline.ExitOK) != c.once {
+			if again := d.run("job", "retry", "j", "--again"); (again.code != cmdline.ExitOK) != c.once || strings.Contains(again.stderr, "--include-once") != c.once {
 				t.Errorf("with --again: %+v", again)
 			}
 			d.shows(t, "job retry j --again --include-once", `caused by j`)

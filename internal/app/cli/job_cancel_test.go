@@ -46,7 +46,7 @@ func TestJobCancel_TreeReachesCausedByChildren(t *testing.T) {
 	d.child("detached", "below-detached", nil)
 	d.succeed("done")
 	d.nowMs++
-	copied := decode[registry.ProcessRecord](t, d.must("job", "retry", "done", "--output", "json")).ID
+	copied := decode[registry.ProcessRecord](t, d.must("job", "retry", "done", "--again", "--output", "json")).ID
 
 	d.sees("job cancel run --wait", "run is canceled", "the whole tree has finished")
 	d.unfinished("below-detached below-done below-spawned detached " + copied)

@@ -247,5 +247,17 @@ func TestJobRetry_OnceChild(t *testing.T) {
 	d.shows(t, "job restart run", `.pay. must start at most once.*--include-once`)
 	d.shows(t, "job continue run --from order", `.pay. must start at most once.*--include-once`)
 	d.shows(t, "job restart run --include-once --dry-run", `would start from the beginning`)
-	d.shows(t, "job retry run", `id run-retry-1 .*warning: this copy repeats the at-most-once job pay`)
+	d.shows(t, "job retry run --again", `at-most-once job .pay.*--include-once`)
+	d.shows(t, "job retry run --again --include-once", `id run-retry-r`)
+}
+
+func TestJobRetry_OfASuccessfulJobNeedsAgain(t *testing.T) {
+	d := newDesk(t)
+	d.child("", "j", nil)
+	d.succeed("j")
+	if got := d.run("job", "retry", "j"); got.code == 0 {
+		t.Errorf("the job is copied: %+v", got)
+	}
+	d.shows(t, "job retry j", `has succeeded.*job release.*--again`)
+	d.shows(t, "job retry j --again", `caused by j`)
 }

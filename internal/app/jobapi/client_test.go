@@ -224,7 +224,9 @@ func TestToken_IsLimitedToItsKinds(t *testing.T) {
 	x = a.poll()
 	x.advance(`"records": [{"path": "pay", "spawn": {"job": {"kind": "payment", "once": true}}}]`)
 	polled := a.call("PollJobs", `{"worker": {"id": "w", "kinds": ["payment"]}, "poll_id": "payment", "limit": 1, "lease_ms": 600000, "wait_ms": 30000, "repeat": true}`)
-	attempt{a, polled.at("attempts", 0)}.advance(`"records": []`)
+	payment := attempt{a, polled.at("attempts", 0)}
+	payment.advance(`"records": []`)
+	payment.finish(`"failure": {"code": "down", "message": "no"}`)
 	x.finish(`"failure": {"code": "down", "message": "no"}`)
 	a.call("AwaitJob", `{"job_id": "order", "wait_ms": 30000}`).has(`{"state": "failed"}`)
 	a.token = narrow
@@ -234,11 +236,11 @@ func TestToken_IsLimitedToItsKinds(t *testing.T) {
 	check(t, err)
 	a.call("RetryJob", `{"job_id": "order", "include_once": true}`).has(`{"job": {"id": "order-retry-2"}}`)
 
-	cli := jobs.Retry{Registry: asToken, Lenient: true, Again: true}
+	cli := jobs.Retry{Registry: asToken, Again: true}
 	cli.Register = func(ctx context.Context, job registry.ProcessRegistration, _ []string) (registry.ProcessRecord, error) {
 		return asToken.RegisterProcess(ctx, job)
 	}
-	if retried, err := cli.Do(t.Context(), "order"); err != nil || len(retried.Warnings) != 1 {
-		t.Errorf("the CLI's warnings are %q: %v", retried.Warnings, err)
+	if _, err := cli.Do(t.Context(), "order"); err == nil || registry.AsError(err).Fields.Field != "include_once" {
+		t.Errorf("the CLI does not ask for include_once: %v", err)
 	}
 }

@@ -64,7 +64,8 @@ func TestRetryJob_ChecksTheChildrenOfEveryCopy(t *testing.T) {
 	child.advance(`"records": []`)
 	child.finish(`"result": 1`)
 	first.finish(`"failure": {"final": true}`)
-	a.call("RetryJob", `{"job_id": "j", "include_once": true}`).has(`{"job": {"id": "j-retry-2"}}`)
-	a.call("CancelJob", `{"job_id": "j-retry-2"}`)
+	a.call("RetryJob", `{"job_id": "j", "include_once": true}`).has(`{"field": "again", "process_id": "j-retry-1"}`)
+	copied := a.call("RetryJob", `{"job_id": "j", "include_once": true, "again": true}`)
+	a.call("CancelJob", `{"job_id": %s}`, copied.at("job", "id"))
 	a.call("RetryJob", `{"job_id": "j"}`).has(`{"field": "include_once"}`)
 }

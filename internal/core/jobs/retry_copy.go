@@ -36,14 +36,11 @@ type Retry struct {
 	UnreadSignals func(ctx context.Context, job *registry.ProcessRecord) ([]*journal.Entry, error)
 	// ContinueAdvice is optional. It says how to continue the parent of a child that is not copied.
 	ContinueAdvice func(parentID string) string
-	// Again copies a job even if its work is running or has completed, it is replaced, or its parent would
-	// not read the copy.
+	// Again copies a job even if its work is running or has completed, in whole or in part, it is replaced,
+	// or its parent would not read the copy. Without it a copy has a number, and the leader checks it too.
 	Again bool
 	// IncludeOnce copies a job even if that repeats at-most-once work.
 	IncludeOnce bool
-	// Lenient copies a completed job without Again, and an at-most-once job without IncludeOnce, as the
-	// CLI always has.
-	Lenient bool
 	// Suffix ends the ID of a copy that has no number. It is random by default.
 	Suffix string
 }
@@ -75,7 +72,7 @@ func (r Retry) Do(ctx context.Context, id string) (Retried, error) {
 	case job.Lock:
 		return Retried{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: id, Field: rules.FieldLock},
 			"`%s` is a finished lock, which a copy cannot replace: to use its name again, delete it with `holdfast process prune`", id)
-	case completed && !r.Again && !r.Lenient: // the caller may have seen only a failure or a backoff
+	case completed && !r.Again: // the caller may have seen only a failure or a backoff
 		return Retried{Job: job, Needless: true}, nil
 	case job.Runs.FailureOf != nil:
 		return Retried{}, rules.FailureJobCopied(job.ID)
@@ -175,15 +172,9 @@ func (r Retry) skipTakenNumbers(ctx context.Context, job *registry.ProcessRecord
 
 // copy registers a copy of job. earlier are the jobs whose work it repeats.
 func (r Retry) copy(ctx context.Context, job *registry.ProcessRecord, causeID, id string, earlier []registry.ProcessRecord) (Retried, error) {
-	warnings, err := r.checkOnce(ctx, earlier)
-	if err != nil {
+	if err := r.checkOnce(ctx, earlier); err != nil {
 		return Retried{}, err
 	}
-	repeated, err := r.checkRepaired(ctx, earlier)
-	if err != nil {
-		return Retried{}, err
-	}
-	warnings = append(warnings, repeated...)
 	unread, err := r.unreadSignals(ctx, job)
 	if err != nil {
 		return Retried{}, err
@@ -205,7 +196,7 @@ func (r Retry) copy(ctx context.Context, job *registry.ProcessRecord, causeID, i
 	}
 	// The state machine passes the signals of SignalOrRegister on, and a successor has those of a completed job.
 	left := slices.DeleteFunc(slices.Clone(unread), func(signal *journal.Entry) bool { return signal.Submitted })
-	warnings = append(warnings, unreadWarning(job, left)...)
+	warnings := unreadWarning(job, left)
 	if i := slices.IndexFunc(job.Budgets, func(b registry.BudgetStatus) bool { return b.ProcessID != job.ID }); i >= 0 {
 		warnings = append(warnings, fmt.Sprintf("this copy is a root with a new budget, so the budget of %s does not limit it", job.Budgets[i].ProcessID))
 	}
@@ -216,37 +207,35 @@ func (r Retry) copy(ctx context.Context, job *registry.ProcessRecord, causeID, i
 	return Retried{Job: copied, CopyID: id, Warnings: warnings}, err
 }
 
-// checkOnce rejects a copy that would repeat at-most-once work unasked, or warns of it.
-func (r Retry) checkOnce(ctx context.Context, earlier []registry.ProcessRecord) (warnings []string, _ error) {
+// checkOnce rejects a copy that would repeat at-most-once work unasked.
+func (r Retry) checkOnce(ctx context.Context, earlier []registry.ProcessRecord) error {
 	if r.IncludeOnce {
-		return nil, nil
+		return nil
 	}
 	reject := func(work, id string) error {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: id, Field: "include_once"},
-			"a copy would repeat %s `%s`, which may have taken effect. If a second run is safe, use --include-once", work, id)
+			"a copy would repeat %s `%s`, which may have taken effect. Check that first. Only if a second run is safe, use --include-once", work, id)
 	}
 	for _, job := range earlier {
 		if job.View != nil && job.View.RanOnce { // a node without views has no such steps
-			return nil, reject("an at-most-once step of", job.ID)
+			return reject("an at-most-once step of", job.ID)
 		}
 	}
 	for _, job := range earlier {
 		var seen uint64
 		switch id, err := StartedOnceJob(ctx, countingAttached(r.Registry.ListProcesses, &seen), &job); {
 		case err != nil:
-			return nil, err
-		case id != "" && r.Lenient:
-			return []string{fmt.Sprintf("this copy repeats the at-most-once job %s, which may have taken effect", id)}, nil
+			return err
 		case id != "":
 			if _, err := r.Registry.GetProcess(ctx, id); err != nil { // the caller must not learn its ID
-				return nil, reject("an at-most-once job below", job.ID)
+				return reject("an at-most-once job below", job.ID)
 			}
-			return nil, reject("the at-most-once job", id)
-		case r.Lenient && seen < countDescendants(&job): // the CLI lists only what its token may use
-			warnings = []string{fmt.Sprintf("the token does not show all jobs below %s: this copy repeats them even if they are at-most-once", job.ID)}
+			return reject("the at-most-once job", id)
+		case seen < countDescendants(&job): // the CLI lists only what its token may use
+			return reject("work that the token does not show, and that may be at-most-once, below", job.ID)
 		}
 	}
-	return warnings, nil
+	return nil
 }
 
 // countingAttached adds the number of attached children that list returns to count.

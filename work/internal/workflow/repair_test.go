@@ -48,7 +48,7 @@ func TestRepair_AfterRefund(t *testing.T) {
 		register := func(ctx context.Context, job registry.ProcessRegistration, _ []string) (registry.ProcessRecord, error) {
 			return x.r.RegisterProcess(ctx, job)
 		}
-		retried, err := jobs.Retry{Registry: x.r, Register: register}.Do(x.Context(), x.id)
+		retried, err := jobs.Retry{Registry: x.r, Register: register, Again: true}.Do(x.Context(), x.id)
 		x.must(err)
 		x.id = retried.CopyID
 		x.completes("")

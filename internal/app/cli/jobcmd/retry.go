@@ -14,7 +14,7 @@ import (
 )
 
 func (g *group) jobRetry(n cmdline.Subject) *cobra.Command {
-	retry := jobs.Retry{Lenient: true}
+	var retry jobs.Retry
 	cmd := &cobra.Command{
 		Use:   "retry ID",
 		Short: "Retry a waiting {job} now, or rerun a finished one under a new ID",
@@ -24,33 +24,27 @@ prints the copy. It has the policy and limit keys of the original, and what is l
 It joins the back of a serial queue, is not created while another {job} has its unique key,
 and is not debounced. It gets a new budget, as small as the original's own or shared ones.
 
-Retrying an unsuccessful {job} is idempotent: if its work is running or has succeeded, in a copy
-or because it was continued, the command prints that {job}. --again starts another copy. A
-successful {job} is copied every time.
+The copy runs every step again, with new idempotency keys. To repair a {job}, use "{job} continue"
+instead, which keeps the ID and the step results. A copy needs --again if the {job} has succeeded,
+if it has a finished step or child, or if it is a spawned child, whose parent would never read
+the copy. It needs --include-once if an at-most-once {job} or step has started.
 
-The copy runs every step again. To avoid repeating side effects, use "{job} continue", which
-keeps the ID and the step results. A {job} that has started an at-most-once step is copied only
-with --include-once, and an at-most-once {job} with a warning. A spawned child that did not
-succeed is copied only with --again, because its parent would never read the copy.
+Without --again, a retry is idempotent: if a copy is running or has succeeded, the command prints
+that copy.
 
 The copy gets the signals of signal-or-submit, and no others.`,
-		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
+		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry report-3 --again",
 		Args:    n.OneID(),
 	}
-	cmd.Flags().BoolVar(&retry.Again, "again", false, "start another copy, regardless of earlier retries")
-	cmd.Flags().BoolVar(&retry.IncludeOnce, "include-once", false, "also rerun steps that must run at most once, which may repeat their effects")
+	cmd.Flags().BoolVar(&retry.Again, "again", false, "start a copy even if that repeats work which has succeeded or is running")
+	cmd.Flags().BoolVar(&retry.IncludeOnce, "include-once", false, n.Expand("also rerun {jobs} and steps that must run at most once, which may repeat their effects"))
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		id := args[0]
 		retry.Registry = s
 		retry.CopyInput = func(ctx context.Context, job *registry.ProcessRecord) (registry.LargeValue, error) {
 			return copyLargeInput(ctx, s, job)
 		}
-		var advice string
 		retry.Register = func(ctx context.Context, job registry.ProcessRegistration, _ []string) (registry.ProcessRecord, error) {
-			// Once the copy exists, the original cannot be continued.
-			if preview, err := s.PreviewContinue(ctx, id, registry.Continuation{}); err == nil {
-				advice = fmt.Sprintf("this copy reruns every step under a new ID, with new idempotency keys; %s %s continue %s would keep the ID, the idempotency keys and what SQL steps have committed. It would %s", g.term.Program, n.Name, rules.ShellOperand(id), previewText(preview, false))
-			}
 			return s.RegisterProcess(ctx, job)
 		}
 		retry.ContinueAdvice = func(parentID string) string {
@@ -60,13 +54,15 @@ The copy gets the signals of signal-or-submit, and no others.`,
 		switch {
 		case err != nil:
 			return nameAgainFlag(err)
+		case retried.Needless && retried.Job.ID == id && retried.Job.Status.State == registry.StateCompleted:
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: id, Field: "--again"},
+				"`%s` has succeeded, so a copy would do its work a second time. To cut short a backoff, use `%s release`, "+
+					"which never starts a copy. Only if the work must run again, use --again", id, n.Name)
 		case retried.Needless:
 			g.term.Remark(fmt.Sprintf("%s was already retried or continued as this %s; use --again to start another copy", id, n.Name))
-		case advice != "":
-			g.term.Remark(advice)
 		}
 		for _, warning := range retried.Warnings {
-			g.term.Remark("warning: " + warning)
+			g.term.Remark("note: " + warning)
 		}
 		if retried.CopyID == "" {
 			return g.printer.Record(retried.Job, nil)

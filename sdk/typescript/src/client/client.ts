@@ -409,10 +409,11 @@ export class Client {
   }
 
   /**
-   * Makes a waiting job ready now, or returns a copy of a finished one, which runs every step again under a new ID.
-   * It needs `includeOnce` if that repeats an at-most-once job or step. Of the signals, it gets only those of
-   * `signalOrSubmit`, and a warning is logged if others are unread. If the work has completed, or is running in a copy
-   * or in the continued original, that job is returned as a `duplicate`, unless `again` is set.
+   * Makes a waiting job ready now, or returns a copy of a finished one, which runs every step again under a new ID and
+   * with new idempotency keys, so prefer `continueJob`. It needs `again` if that repeats a finished step or child, and
+   * `includeOnce` if it repeats an at-most-once job or step. Of the signals, it gets only those of `signalOrSubmit`,
+   * and a warning is logged if others are unread. If the work has completed, or is running in a copy or in the
+   * continued original, that job is returned as a `duplicate`, unless `again` is set.
    */
   async retry(id: string, options: RestartOptions & { again?: boolean } = {}): Promise<Job> {
     const { again = false, includeOnce = false, reason, signal } = options;

@@ -470,10 +470,11 @@ class Client:
     ) -> Job[Out]:
         """Makes a waiting job ready now, or returns a copy of a finished one, under a new ID.
 
-        The copy runs every step again. It needs `include_once` if that repeats an at-most-once job
-        or step. Of the signals, it gets only those of `signal_or_submit`, and a warning is logged
-        if others are unread. If the work has completed, or is running in a copy or in the
-        continued original, that job is returned as a `duplicate`, unless `again` is set.
+        The copy runs every step again, with new idempotency keys, so prefer `continue_job`. It
+        needs `again` if that repeats a finished step or child, and `include_once` if it repeats an
+        at-most-once job or step. Of the signals, it gets only those of `signal_or_submit`, and a
+        warning is logged if others are unread. If the work has completed, or is running in a copy
+        or in the continued original, that job is returned as a `duplicate`, unless `again` is set.
         """
         response = await self._call(
             "RetryJob",

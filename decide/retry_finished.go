@@ -1,0 +1,54 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// checkNothingFinished rejects a copy if the job, or an earlier copy of it, has done work that the new
+// copy would repeat under other idempotency keys. Spec A32.
+func (p *plan) checkNothingFinished(source *fsm.Life) error {
+	var members []*fsm.Life
+	p.read(func(v fsm.View) { members = v.FamilyWithCalls(originalID(source), source.Identity.Kind) })
+	for _, member := range members {
+		if work := p.finishedWork(member); work != "" {
+			text := fmt.Sprintf("a copy would repeat %s of `%s` with new idempotency keys, so a payment, for example, could be made twice. "+
+				"To resume that job and keep its results, use `job continue %s`. Only if all of its work may run again, use --again",
+				rules.CutText(work, maxDetailBytes), member.ID, rules.ShellOperand(member.ID))
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: member.ID, Field: "again", Detail: text}, "%s", text)
+		}
+	}
+	return nil
+}
+
+// finishedWork describes the first call of a job that has succeeded or may yet succeed, or is empty. It
+// names no child by its ID, which the caller's token may not show.
+func (p *plan) finishedWork(job *fsm.Life) string {
+	for event := range job.Events() {
+		switch entry := journal.ParseShared(event); {
+		case entry == nil:
+		case entry.Kind == journal.KindResult || entry.Kind == journal.KindCounted:
+			return fmt.Sprintf("the finished step %q", entry.Name)
+		case entry.Kind == journal.KindSpawn && p.mayHaveWorked(job, entry.Child):
+			return fmt.Sprintf("the work of the child %q", entry.Name)
+		}
+	}
+	return ""
+}
+
+// mayHaveWorked is false only if a child and all of its copies have stopped without finishing anything.
+func (p *plan) mayHaveWorked(parent *fsm.Life, childID string) bool {
+	family := p.familyOf(p.look(childID))
+	for _, child := range family {
+		state := child.Status.State
+		// A job that is older than the parent only has the ID of its child, and could lead back to the parent.
+		if !state.Terminal() || state == registry.StateCompleted || child.First <= parent.First || p.finishedWork(child) != "" {
+			return true
+		}
+	}
+	return len(family) == 0
+}
