@@ -143,19 +143,19 @@ or retry that the reason refers to. The reasons are:
   recovered         it stopped matching --stuck or --code before the operation reached it
   event_refused     its event log rejected the cancellation request
   once              it, or a step that would rerun, must run at most once: see --include-once.
-                    With --rerun and an outbox, also a named step that has succeeded. A SQL
-                    step may commit again, so first continue the oldest by ID with --dry-run
+                    With --rerun and an outbox, also a named step that has succeeded, which
+                    may be a SQL step: continue the oldest by ID with --dry-run to see the risk
   externally_owned  no worker would run it
   no_such_step      it has no result for the step given by --from, or no match for a --rerun
-  needs_from        it needs another --from or --rerun: continue it by ID with --dry-run to see why.
-                    If --rerun names an undo that has succeeded in this job, it needs no repair
+  needs_from        the repair could resume work that was undone, or --rerun names an undo that
+                    has succeeded: continue it by ID with --dry-run to see a safe command
   needs_format      the storage format of that time made it unsafe: start a new operation
   retried           "job retry" made a copy: continue the right one by ID
   duplicate         another job has its unique key
   parent_finished   its parent has finished or is being canceled: continue the parent, or
                     select the children with --caused-by
   running           a child that it would spawn again is still running
-  handled           its parent proceeded without it: continue it by ID if that is safe
+  handled           its parent proceeded without it: repair the parent, or see --force
   failure_handler   a failure handler has not finished: wait, or see "job cancel --failure-handler"
   stale_failure     it handles the failure of a job that has since been repaired or deleted`,
 		Example: "  holdfast bulk refusals 17\n  holdfast bulk refusals 17 --output json",

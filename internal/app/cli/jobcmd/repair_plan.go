@@ -11,8 +11,6 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-const hasProceeded = " has proceeded without it and may have done the work another way"
-
 // continueOne continues or restarts a job. The plan goes to stderr, so that stdout has only the record.
 func (g *group) continueOne(ctx context.Context, s remote.Server, id string, how registry.Continuation) error {
 	if g.term.Format != ui.FormatText {
@@ -34,9 +32,6 @@ func (g *group) continueOne(ctx context.Context, s remote.Server, id string, how
 		}
 		if preview.Children > 0 {
 			g.term.Remark("also continues its children " + ui.List(preview.ChildIDs, preview.Children, ui.MaxListed))
-		}
-		if preview.HandledBy != "" {
-			g.term.Remark("warning: " + preview.HandledBy + hasProceeded)
 		}
 	}
 	return g.printer.Record(record, nil)
@@ -86,8 +81,8 @@ func planLines(p *registry.ContinuePlan, maxNames int) []string {
 	if p.Reopened > 0 {
 		lines = append(lines, "reopens "+ui.Count(int(p.Reopened), "question")+": "+ui.List(questions, p.Reopened, maxNames))
 	}
-	for _, warning := range p.Warnings {
-		lines = append(lines, "warning: "+warning)
+	for _, hint := range p.Warnings {
+		lines = append(lines, "note: "+hint)
 	}
 	return lines
 }
@@ -119,7 +114,7 @@ func previewText(p registry.ContinuePreview, restart bool) string {
 		parts = append(parts, "keep the failure of "+previewNames(p.Handled)+", which it has handled (--from discards what it did afterwards)")
 	}
 	if p.HandledBy != "" {
-		parts = append(parts, "but "+p.HandledBy+hasProceeded)
+		parts = append(parts, "but "+p.HandledBy+" has proceeded without it and may have done the work another way")
 	}
 	return strings.Join(parts, "; ")
 }

@@ -385,27 +385,28 @@ export class Client {
    *
    * `rerun` has one or more paths of a workflow's failed calls, in which `*` matches any text. They run again even if
    * the workflow has caught their errors. Other results, other handled failures and the idempotency keys are kept. An
-   * exact path may also name a finished step that followed them, such as a report. Results are kept by their paths,
-   * so the items of a later map must keep their indexes. Only a step with an `input` notices if they have moved.
+   * exact path may also name a finished step that followed them, such as a report.
+   *
+   * The cluster rejects a repair that could resume work that was undone, or repeat an effect, unless `force` is set.
    */
   async continueJob(
     id: string,
     options: RestartOptions & { fromStep?: string; rerun?: readonly string[] } = {},
   ): Promise<Job> {
-    const { fromStep, rerun, includeOnce, reason, signal } = options;
-    checkNames("continueJob", options, ["fromStep", "rerun", "includeOnce", "reason"]);
+    const { fromStep, rerun, force, includeOnce, reason, signal } = options;
+    checkNames("continueJob", options, ["fromStep", "rerun", "force", "includeOnce", "reason"]);
     if (fromStep === "") throw new TypeError("fromStep must not be empty: omit it to keep all steps");
     if (rerun !== undefined && (!Array.isArray(rerun) || rerun.length === 0))
       throw new TypeError('rerun must be an array of one or more names, such as ["pay *"]');
-    const how = { from: fromStep, rerun: rerun && { names: rerun }, include_once: includeOnce, reason };
+    const how = { from: fromStep, rerun: rerun && { names: rerun }, force, include_once: includeOnce, reason };
     return continueJob(this.transport, id, how, signal);
   }
 
   /** Like `continueJob`, but discards all that the job has recorded. */
   async restart(id: string, options: RestartOptions = {}): Promise<Job> {
-    const { includeOnce, reason, signal } = options;
-    checkNames("restart", options, ["includeOnce", "reason"]);
-    return continueJob(this.transport, id, { restart: true, include_once: includeOnce, reason }, signal);
+    const { force, includeOnce, reason, signal } = options;
+    checkNames("restart", options, ["force", "includeOnce", "reason"]);
+    return continueJob(this.transport, id, { restart: true, force, include_once: includeOnce, reason }, signal);
   }
 
   /**
@@ -415,7 +416,7 @@ export class Client {
    * and a warning is logged if others are unread. If the work has completed, or is running in a copy or in the
    * continued original, that job is returned as a `duplicate`, unless `again` is set.
    */
-  async retry(id: string, options: RestartOptions & { again?: boolean } = {}): Promise<Job> {
+  async retry(id: string, options: Omit<RestartOptions, "force"> & { again?: boolean } = {}): Promise<Job> {
     const { again = false, includeOnce = false, reason, signal } = options;
     checkNames("retry", options, ["again", "includeOnce", "reason"]);
     // The string "false" would repeat work that has completed.

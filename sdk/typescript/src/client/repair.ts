@@ -13,10 +13,19 @@ export interface RestartOptions extends CallOptions {
   reason?: string;
   /** Also reruns jobs and steps that must run at most once, which may repeat their effects. */
   includeOnce?: boolean;
+  /** Proceeds even if that could resume work that was undone, or repeat an effect. */
+  force?: boolean;
 }
 
 /** @internal */
-export async function continueJob(transport: Transport, id: string, how: object, signal?: AbortSignal): Promise<Job> {
+export async function continueJob(
+  transport: Transport,
+  id: string,
+  how: Record<string, unknown>,
+  signal?: AbortSignal,
+): Promise<Job> {
+  if (typeof (how.force ?? false) !== "boolean") throw new TypeError("force must be true or false");
+  if (!how.force) delete how.force; // a node of the previous release rejects the field
   const giveUpAt = performance.now() + transport.connection.retryForMs;
   for (let tries = 0; ; tries++) {
     try {

@@ -436,6 +436,7 @@ class Client:
         *,
         from_step: str | None = None,
         rerun: Sequence[str] | None = None,
+        force: bool = False,
         include_once: bool = False,
         reason: str = "",
     ) -> Job[Out]:
@@ -445,19 +446,26 @@ class Client:
         `rerun` has the paths of a workflow's failed calls, in which `*` matches any text. They run
         again even if the workflow has handled their errors, and all results and idempotency keys
         are kept. An exact path may also be that of a later step that has finished.
+        The cluster rejects a repair that could resume work that was undone, or repeat an effect,
+        with a ClusterError that says why. `force` overrides that.
         `include_once` also reruns at-most-once jobs and steps, which may repeat their effects.
         """
         names = None if rerun is None else repair.rerun_message(rerun)
         how = {"from": from_step, "rerun": names, "include_once": include_once, "reason": reason}
-        record = await repair.continue_job(self._registry(), _id_of(job), how)
+        record = await repair.continue_job(self._registry(), _id_of(job), how, force)
         return job_of(job_message(record), _result_type_of(job))
 
     async def restart(
-        self, job: Job[Out] | str, *, include_once: bool = False, reason: str = ""
+        self,
+        job: Job[Out] | str,
+        *,
+        force: bool = False,
+        include_once: bool = False,
+        reason: str = "",
     ) -> Job[Out]:
         """Like `continue_job`, but discards all that the job has recorded."""
         how = {"restart": True, "include_once": include_once, "reason": reason}
-        record = await repair.continue_job(self._registry(), _id_of(job), how)
+        record = await repair.continue_job(self._registry(), _id_of(job), how, force)
         return job_of(job_message(record), _result_type_of(job))
 
     async def retry(
@@ -711,18 +719,30 @@ class SyncClient:
         *,
         from_step: str | None = None,
         rerun: Sequence[str] | None = None,
+        force: bool = False,
         include_once: bool = False,
         reason: str = "",
     ) -> Job[Out]:
         resuming = self._client.continue_job(
-            job, from_step=from_step, rerun=rerun, include_once=include_once, reason=reason
+            job,
+            from_step=from_step,
+            rerun=rerun,
+            force=force,
+            include_once=include_once,
+            reason=reason,
         )
         return io.block_on(resuming)
 
     def restart(
-        self, job: Job[Out] | str, *, include_once: bool = False, reason: str = ""
+        self,
+        job: Job[Out] | str,
+        *,
+        force: bool = False,
+        include_once: bool = False,
+        reason: str = "",
     ) -> Job[Out]:
-        return io.block_on(self._client.restart(job, include_once=include_once, reason=reason))
+        starting = self._client.restart(job, force=force, include_once=include_once, reason=reason)
+        return io.block_on(starting)
 
     def retry(
         self,

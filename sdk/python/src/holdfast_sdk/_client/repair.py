@@ -19,11 +19,13 @@ def rerun_message(names: Sequence[str]) -> Message:
     return {"names": list(names)}
 
 
-async def continue_job(registry: Registry, job_id: str, how: Message) -> Message:
+async def continue_job(registry: Registry, job_id: str, how: Message, force: bool) -> Message:
     if how.get("from") == "":
         raise ValueError("from_step must not be empty: pass None to keep all steps")
     valid_flag("include_once", how["include_once"])
     how = {name: value for name, value in how.items() if value is not None}
+    if valid_flag("force", force):  # a node of the previous release rejects the field
+        how["force"] = True
     deadline, delays = io.now() + registry.timeout, backoffs()
     while True:
         try:
