@@ -35,7 +35,7 @@ func TestRepairCommands(t *testing.T) {
 		{"bulk stop 1", `state stopped`},
 		{"process restart --status failed", `bulk operation 2`},
 		{"bulk show 2 --wait", `^2 of 3 restarted, 1 rejected .* state done`},
-		{"bulk refusals 2", `e retried e-retry-1$`},
+		{"bulk refusals 2", `e retried e-retry-r\w+$`},
 		{"process update a --after 1h", `not before`},
 		{"process release --kind external", `bulk operation 3`},
 		{"process cancel --kind external", `bulk operation 4`},

@@ -49,7 +49,7 @@ func TestJobContinue_Rerun(t *testing.T) {
 		d.shows(t, step[0], step[1])
 	}
 	got := d.run("job", "continue", "--rerun", "pay*", "--rerun", "sum,report", "p")
-	const plan = "discards 2 calls (1 failed, 1 succeeded): pay1, sum,report\nkeeps 2 calls, and 1 failure: mail\nkeeps the idempotency keys\nwarning: "
+	const plan = "discards 2 calls (1 failed, 1 succeeded): pay1, sum,report\nkeeps 2 calls, and 1 failure: mail\nkeeps the idempotency keys\n"
 	if got.code != 0 || !strings.HasPrefix(got.stdout, "id ") || !strings.Contains(got.stderr, plan) {
 		t.Errorf("the repair: %+v", got)
 	}

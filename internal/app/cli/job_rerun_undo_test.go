@@ -79,15 +79,9 @@ func TestJobContinue_FailedUndo(t *testing.T) {
 
 	showsPlan := func(got outcome) {
 		t.Helper()
-		for _, text := range []string{
-			"discards 1 call (1 failed, 0 succeeded): undo hotel\nkeeps 3 calls, and 1 failure: ship\nkeeps the idempotency keys\n",
-			`warning: The workflow keeps "ship", so it repeats only the named calls, and then ends as before.`,
-			`warning: Calls followed the failure of "undo hotel". `,
-			`replaced it or used its outcome: "refund".`,
-		} {
-			if got.code != 0 || !strings.Contains(got.stdout+got.stderr, text) {
-				t.Errorf("the plan has no %q: %+v", text, got)
-			}
+		const plan = "discards 1 call (1 failed, 0 succeeded): undo hotel\nkeeps 3 calls, and 1 failure: ship\nkeeps the idempotency keys\n"
+		if got.code != 0 || !strings.Contains(got.stdout+got.stderr, plan) {
+			t.Errorf("the plan: %+v", got)
 		}
 	}
 	showsPlan(d.run("job", "continue", "trip-8", "--rerun", "undo hotel", "--dry-run"))

@@ -82,8 +82,8 @@ func TestJobRetry_IsIdempotent(t *testing.T) {
 	if again := retry("p"); again.ID != second.ID {
 		t.Errorf("%s has succeeded, and a retry shows %s", second.ID, again.ID)
 	}
-	// A successful process is copied on every retry.
-	if one, two := retry(second.ID), retry(second.ID); one.ID == two.ID || one.ID == second.ID {
+	// A successful process is copied every time that --again is passed.
+	if one, two := retry(second.ID, "--again"), retry(second.ID, "--again"); one.ID == two.ID || one.ID == second.ID {
 		t.Errorf("a completed process was run again as %s and %s", one.ID, two.ID)
 	}
 
@@ -118,7 +118,7 @@ func TestJobRetry_ShowsTheContinuedOriginal(t *testing.T) {
 	wantOriginal("p-retry-1")
 	d.must("process", "complete", "p", "--result", `{"type":"success","value":1}`)
 	wantOriginal("p-retry-1")
-	for _, args := range [][]string{{"p"}, {"p-retry-1", "--again"}} {
+	for _, args := range [][]string{{"p", "--again"}, {"p-retry-1", "--again"}} {
 		output := d.must(append([]string{"process", "retry", "--output", "json"}, args...)...)
 		if got := decode[registry.ProcessRecord](t, output); got.Status.State != registry.StateRunning {
 			t.Errorf("retry %s shows %+v, want a new copy", args, got)

@@ -55,7 +55,7 @@ func TestJobValue_LargeValues(t *testing.T) {
 	prints(`"large":{"size":1048579,`, "event", "watch", "j", "--until-terminal")
 	prints("[large value of 1048579 bytes", "event", "list", "j", "--output", "text")
 
-	copied := decode[registry.ProcessRecord](t, s.must("job", "retry", "j"))
+	copied := decode[registry.ProcessRecord](t, s.must("job", "retry", "j", "--again"))
 	prints(upper, "job", "await", copied.ID)
 
 	runHandler(s, "steps", func(ctx context.Context, run *work.Run, _ any) (int, error) {

@@ -134,6 +134,25 @@ def test_a_job_is_resumed_once(lossy, failed, effects, repair, options, first_ru
         lossy.continue_job(failed)
 
 
+def test_force_is_sent_only_if_it_is_true(app, cluster, kind):
+    requests = []
+
+    def intercept(method, request):
+        if method == "ContinueProcess":
+            requests.append(json.loads(request)["how"])
+
+    job = app.sync.submit(kind, None)
+    with proxy(cluster.urls[0], intercept=intercept) as url:
+        client = Holdfast(url).sync
+        for repair in (client.continue_job, client.restart):
+            for force in (False, True):
+                app.sync.cancel(job)
+                repair(job, force=force)
+        with pytest.raises(TypeError, match="force"):
+            client.continue_job(job, force="false")
+    assert [how.get("force") for how in requests] == [None, True, None, True]
+
+
 def test_continue_job_waits_while_the_job_is_busy(app, cluster, failed):
     rejections = [error(409, "Busy")] * 2
 
@@ -145,9 +164,12 @@ def test_continue_job_waits_while_the_job_is_busy(app, cluster, failed):
     assert (rejections, app.sync.result(failed, timeout=10)) == ([], {"n": 2**63})
 
 
-def test_retry_copies_a_failed_job_once(app, lossy, kind, failed):
-    copy = lossy.retry(failed)
-    assert (copy.id, copy.labels, copy.duplicate) == (f"{failed.id}-retry-1", {"team": "a"}, False)
+def test_retry_copies_a_finished_step_only_if_asked(app, lossy, kind, failed):
+    with pytest.raises(ClusterError, match='the finished step "first"'):
+        app.sync.retry(failed)
+    copy = lossy.retry(failed, again=True)
+    assert copy.id.startswith(f"{failed.id}-retry-")
+    assert (copy.labels, copy.duplicate) == ({"team": "a"}, False)
     assert lossy.result(copy, timeout=10) == {"n": 2**63}
     repeat = asyncio.run(app.retry(failed))
     assert (repeat.id, repeat.duplicate) == (copy.id, True)

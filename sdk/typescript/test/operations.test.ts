@@ -132,6 +132,25 @@ for (const [name, repair, rerun] of [
   });
 }
 
+test("force is sent only if it is true", async (t) => {
+  const { app, kind } = new Fixture(t, [node()]);
+  const sent: unknown[] = [];
+  const url = await proxy(t, node(), ({ method, body, forward }) => {
+    if (method === "ContinueProcess") sent.push((JSON.parse(body) as { how: { force?: boolean } }).how.force);
+    return forward();
+  });
+  const client = new Holdfast({ nodes: [url], env: {} });
+  const { id } = await app.submit(kind, null);
+  for (const repair of ["continueJob", "restart"] as const) {
+    for (const force of [false, true]) {
+      await app.cancel(id);
+      await client[repair](id, { force });
+    }
+  }
+  assert.deepEqual(sent, [undefined, true, undefined, true]);
+  await assert.rejects(client.continueJob(id, { force: "false" } as never), /force must be true or false/);
+});
+
 test("continueJob waits while the job is busy", async (t) => {
   const { f, id } = await failed(t);
   let tries = 0;
@@ -143,11 +162,13 @@ test("continueJob waits while the job is busy", async (t) => {
   assert.deepEqual([tries, await f.app.result(id)], [3, input]);
 });
 
-test("retry copies a failed job once", async (t) => {
+test("retry copies a finished step only if asked", async (t) => {
   const { f, id } = await failed(t);
   const app = await lossy(t);
-  const copy = await app.retry(id);
-  assert.deepEqual([copy.id, copy.labels, copy.duplicate], [`${id}-retry-1`, { team: "a" }, false]);
+  await assert.rejects(f.app.retry(id), /the finished step "first"/);
+  const copy = await app.retry(id, { again: true });
+  assert.ok(copy.id.startsWith(`${id}-retry-`));
+  assert.deepEqual([copy.labels, copy.duplicate], [{ team: "a" }, false]);
   assert.deepEqual(await app.result(copy.id), input);
   const repeat = await app.retry(id);
   assert.deepEqual([repeat.id, repeat.duplicate], [copy.id, true]);
