@@ -288,9 +288,9 @@ func TestContinue_AChildOfAParentThatStartedOver(t *testing.T) {
 		"it has spawned it again":  {repair: completeWith("ship"), rejected: true},
 		"the child is detached":    {link: registry.ParentLink{Detached: true}, repair: restart, rejected: true},
 		"it has a copy":            {repair: func(f family) { f.add("order-retry-again", "order", "order", nil) }, rejected: true},
-		"it has completed without": {repair: completeWith("other")},
+		"it has completed without": {repair: completeWith("other"), rejected: true},
 		"the child is a cleanup":   {link: registry.ParentLink{Cleanup: true}, repair: restart},
-		"it has not been repaired": {repair: func(family) {}},
+		"it has run a later step":  {repair: func(family) {}, rejected: true},
 		"it has kept the spawn": {repair: func(f family) {
 			f.must(f.ContinueProcess(f.Context(), "order", registry.Continuation{From: "later"}))
 		}},

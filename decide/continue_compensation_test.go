@@ -32,12 +32,12 @@ func (f family) failMany(prefix string, children, withResults int) {
 	f.must(f.CompleteProcess(f.Context(), "order", output, nil))
 }
 
-func TestContinue_WarnsOfAChildInAnEarlierCommand(t *testing.T) {
+func TestContinue_ChecksTheChildrenOfAllCommandsFirst(t *testing.T) {
 	f := newFamily(t)
 	f.add("order", "order", "", nil)
 	f.failMany("child-", maxStepProcesses+1, 1)
-	record, err := f.ContinueProcess(t.Context(), "order", registry.Continuation{From: "item-0"})
-	if warnings := record.Runs.Warnings; err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "`child-0`") {
-		t.Errorf("the warnings are %q: %v", warnings, err)
+	_, err := f.ContinueProcess(t.Context(), "order", registry.Continuation{From: "item-0", Force: true})
+	if !strings.Contains(fmt.Sprint(err), "would keep the results of its child `child-0`") {
+		t.Errorf("got %v", err)
 	}
 }

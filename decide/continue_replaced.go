@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,10 +16,10 @@ import (
 // This file is about children whose parent has started over, by a restart, a --from or a copy, and so
 // spawns new ones in their place. The state machine marks an old child when that happens. Spec 9.6.
 
-// checkSuperseded rejects a spawned job whose work another one does instead. With From an operator has
-// decided, unless it is for a whole bulk operation.
+// checkSuperseded rejects a spawned job whose work another one does instead. An operator can override
+// that, but not for a whole bulk operation.
 func (p *plan) checkSuperseded(life *fsm.Life) *lifeRefusal {
-	if p.how.From != "" && !p.careful {
+	if journal.Overrides(p.how) && !p.careful {
 		return nil
 	}
 	if refusal := p.checkAncestry(life); refusal != nil {
@@ -88,7 +89,7 @@ func (p *plan) respawns(job, child *fsm.Life) bool {
 }
 
 // checkReplacement rejects a child whose work another process is doing or has done. If the others have
-// failed too, the operator may repair any of the parents. A From of a parent decides nothing about this.
+// failed too, the operator may repair any of the parents. An override for a parent decides nothing about this.
 func (p *plan) checkReplacement(child *fsm.Life) *lifeRefusal {
 	switch other := p.replacementOf(child); {
 	case other == "":
@@ -102,11 +103,7 @@ func (p *plan) checkReplacement(child *fsm.Life) *lifeRefusal {
 
 // droppedChildren returns the children that may undo results which the next generation keeps.
 func (p *plan) droppedChildren(life *fsm.Life, j *journal.Plan) (children []*fsm.Life) {
-	isCleanup := func(id string) bool {
-		child := p.look(id)
-		return child != nil && child.Parent != nil && child.Parent.Cleanup
-	}
-	for _, id := range j.DroppedCompensations(isCleanup) {
+	for _, id := range j.DroppedCompensations() {
 		if child := p.look(id); child != nil && journal.CheckChild(life.ID, &child.ProcessRecord) == nil {
 			children = append(children, child)
 		}
@@ -123,21 +120,16 @@ func (p *plan) droppedSince(life *fsm.Life, j *journal.Plan) uint64 {
 }
 
 // checkDropped rejects a continue that discards a running compensation, because nothing would stop it.
-// As in checkResumed, a job without a version gets a warning unless the child is a cleanup.
-func (p *plan) checkDropped(life *fsm.Life, j *journal.Plan) (warning string, _ *lifeRefusal) {
+func (p *plan) checkDropped(life *fsm.Life, j *journal.Plan) *lifeRefusal {
 	for _, child := range p.droppedChildren(life, j) {
 		for _, member := range p.familyOf(child) {
-			if member.Status.State.Terminal() {
-				continue
-			}
-			if life.Runs.HandlerVersion > 0 || child.Parent != nil && child.Parent.Cleanup {
+			if !member.Status.State.Terminal() {
 				advice := "is still running, and may undo results that this continue keeps. Cancel it or let it finish. If it has undone steps, use --from with the first of those"
-				return "", &lifeRefusal{reason: refusedRunning, child: member.ID, advice: advice}
+				return &lifeRefusal{reason: refusedRunning, child: member.ID, advice: advice}
 			}
-			warning = fmt.Sprintf("a continue has discarded the child `%s`, which was still running: cancel it if it is a compensation or fallback", member.ID)
 		}
 	}
-	return rules.CutText(warning, registry.MaxWarningBytes), nil
+	return nil
 }
 
 // isNumberedCopy leaves out a copy that the caller may not register, which the state machine rejects.
@@ -163,8 +155,8 @@ func (r *Registry) proposeCopies(ctx context.Context, decide Decision) (result f
 	return result, err
 }
 
-// checkCopy rejects a numbered copy of a job that is replaced, or whose finished work the copy would
-// repeat. The leader decides this, so that it holds for every client.
+// checkCopy rejects a numbered copy of a job that is replaced, without which an ancestor has proceeded, or
+// whose finished work the copy would repeat. The leader decides this, so that it holds for every client.
 func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry.ProcessRegistration) error {
 	machine, err := machineOf(records)
 	if err != nil {
@@ -176,7 +168,7 @@ func (r *Registry) checkCopy(ctx context.Context, records Records, job *registry
 		return nil
 	}
 	plan := r.newPlan(ctx, machine.Read, registry.Continuation{})
-	if refusal := plan.checkSuperseded(source); refusal != nil {
+	if refusal := cmp.Or(plan.checkSuperseded(source), plan.checkHandled(source)); refusal != nil {
 		return supersededCopyError(source, refusal)
 	}
 	return plan.checkNothingFinished(source)
@@ -187,9 +179,15 @@ func supersededCopyError(source *fsm.Life, refusal *lifeRefusal) error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: source.ID, Field: "again", Detail: text}, "%s", text)
 }
 
-// supersededText explains a rejection by checkSuperseded.
+// superseded reports whether the rejection is from checkSuperseded or checkHandled.
+func (r *lifeRefusal) superseded() bool {
+	return slices.Contains([]string{refusedReplaced, refusedRespawning, refusedDropped, refusedHandled}, r.reason)
+}
+
 func (r *lifeRefusal) supersededText() string {
 	switch r.reason {
+	case refusedHandled:
+		return "could do work that was undone or replaced, because `" + r.other + "` has proceeded without it. Repair that process instead"
 	case refusedReplaced:
 		return "would duplicate work, because `" + r.other + "` has taken its place"
 	case refusedDropped:

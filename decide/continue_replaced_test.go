@@ -232,6 +232,7 @@ func TestRepair_OfACompensation(t *testing.T) {
 			f.add("refund", "card", "order", &registry.ParentLink{Name: "refund", Detached: true, Cleanup: c.cleanup})
 			f.fail("refund")
 			f.fail("order")
+			c.how.Force = true
 			f.must(f.ContinueProcess(t.Context(), "order", c.how))
 			f.succeed("order")
 			f.prune("order")

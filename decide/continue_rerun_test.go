@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,10 @@ import (
 
 func rerunOf(names ...string) registry.Continuation {
 	return registry.Continuation{Rerun: &registry.Rerun{Names: names}}
+}
+
+func forcedRerunOf(names ...string) registry.Continuation {
+	return registry.Continuation{Rerun: &registry.Rerun{Names: names}, Force: true}
 }
 
 func failureAt(path journal.Path, child string) journal.Entry {
@@ -61,7 +66,7 @@ func TestRerun_Rejections(t *testing.T) {
 		{"plain", rerunOf("pay"), "is not a workflow"},
 		{"flow", rerunOf("pya 2"), `Recorded failures: "pay 2"`},
 		{"flow", rerunOf("pay 1"), "needs no repair, so leave it out. Otherwise, use --from 'pay 1'"},
-		{"flow", rerunOf("pay 2"), "add --rerun work.timeout/t"},
+		{"flow", rerunOf("pay 2"), "If nothing was undone, add --force"},
 		{"flow", rerunOf("**"), "matches every failure"},
 		{"flow", rerunOf(), "has no names"},
 		{"flow", rerunOf(""), "must not be empty"},
@@ -73,7 +78,7 @@ func TestRerun_Rejections(t *testing.T) {
 			t.Errorf("got %v, want %q", err, c.want)
 		}
 	}
-	record, err := f.ContinueProcess(t.Context(), "flow", rerunOf("pay 2", "work.timeout/t"))
+	record, err := f.ContinueProcess(t.Context(), "flow", forcedRerunOf("pay 2"))
 	f.must(nil, err)
 	if past := record.PastLives[0]; past.KeptEvents != 2 || past.Epoch != past.Life {
 		t.Errorf("the advice has not kept the first payment and the keys: %+v", past)
@@ -98,7 +103,7 @@ func TestPreviewContinue_NewKeysWithoutEntries(t *testing.T) {
 func TestRerun_ContinuesOnlyNamedChildren(t *testing.T) {
 	f := newFamily(t)
 	f.failWorkflow("flow", failureAt("pay 1", "a"), failureAt("card", "b"), failureAt("pay 2", "c"))
-	preview, err := f.PreviewContinue(t.Context(), "flow", rerunOf("pay *"))
+	preview, err := f.PreviewContinue(t.Context(), "flow", forcedRerunOf("pay *"))
 	f.must(nil, err)
 	if got := fmt.Sprint(preview.ChildIDs, preview.Handled, preview.Plan.KeptFailureNames); got != "[a c] [b] [card]" {
 		t.Errorf("got %s", got)
@@ -110,7 +115,7 @@ func TestRerun_InBulk(t *testing.T) {
 	f.failWorkflow("a", failureAt("pay 1", ""), failureAt("card", ""))
 	f.failWorkflow("b", failureAt("card", ""))
 	bulk, err := f.StartBulk(t.Context(), registry.BulkSpec{
-		Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "flow"}, Rerun: rerunOf("pay *").Rerun,
+		Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "flow"}, Rerun: rerunOf("pay *").Rerun, Force: true,
 	})
 	for next := time.Duration(0); next == 0 && err == nil; {
 		next, err = f.RunBulks(t.Context())
@@ -126,49 +131,92 @@ func TestRerun_InBulk(t *testing.T) {
 	}
 }
 
+// failWithVerdict is failWorkflow for a workflow whose first outcome has failed it, and had no effect on the others.
+func (f family) failWithVerdict(id string, outcomes ...journal.Entry) {
+	f.Helper()
+	f.runWorkflow(id, outcomes...)
+	output := registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExternal, Code: "down"}
+	journal.AddVerdict(&output, []uint64{1}, "")
+	f.must(f.CompleteProcess(f.Context(), id, output, nil))
+}
+
+var mailResult = journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")}
+
+func (f family) wantForcible(id string, how registry.Continuation, text string) {
+	f.Helper()
+	_, err := f.ContinueProcess(f.Context(), id, how)
+	if rejection, ok := errors.AsType[*registry.Error](err); !ok || rejection.Fields.Field != "force" || !strings.Contains(err.Error(), text) {
+		f.Fatalf("got %v, want %q", err, text)
+	}
+	how.Force = true
+	f.must(f.PreviewContinue(f.Context(), id, how))
+}
+
 func TestRerun_StepWhoseRowMayBeDeleted(t *testing.T) {
 	f := newFamily(t)
-	outcomes := []journal.Entry{failureAt("pay", ""), {Kind: journal.KindResult, Path: "book", Value: registry.JSON("1")}}
-	outcomes = append(outcomes, journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")})
-	f.failWorkflow("flow", outcomes...)
+	f.failWithVerdict("flow", failureAt("pay", ""), journal.Entry{Kind: journal.KindResult, Path: "book", Value: registry.JSON("1")}, mailResult)
 	how := rerunOf("pay", "book", "mail")
 	f.must(f.PreviewContinue(t.Context(), "flow", how)) // only a relay deletes rows
 
 	f.must(f.AcquireOutbox(t.Context(), shopClaim))
 	f.must(f.PreviewContinue(t.Context(), "flow", rerunOf("pay")))
-	if _, err := f.ContinueProcess(t.Context(), "flow", how); !strings.Contains(fmt.Sprint(err), `"book", "mail". A SQL step among them would commit again`) {
-		t.Fatalf("got %v", err)
-	}
+	f.wantForcible("flow", how, `"book", "mail". A SQL step among them would commit again`)
 	how.IncludeOnce = true
 	f.must(f.ContinueProcess(t.Context(), "flow", how))
 }
 
-// wantStartTime continues the workflow "flow". A start time of 0 is not kept, and needs a warning.
-func (f family) wantStartTime(how registry.Continuation, want uint64) {
-	f.Helper()
-	preview, err := f.PreviewContinue(f.Context(), "flow", how)
-	f.must(nil, err)
-	record, err := f.ContinueProcess(f.Context(), "flow", how)
-	f.must(nil, err)
-	warns := slices.Contains(preview.Plan.Warnings, newStartTimeWarning)
-	if got := record.PastLives[0].WorkflowStartedMs; got != want || warns != (want == 0) {
-		f.Errorf("got the start time %d, with %q", got, preview.Plan.Warnings)
+func TestContinue_KeepsTheStartTime(t *testing.T) {
+	for _, how := range []registry.Continuation{rerunOf("pay"), {From: journal.FromEnd}} {
+		f := newFamily(t)
+		f.failWithVerdict("flow", failureAt("pay", ""), mailResult)
+		record, err := f.ContinueProcess(t.Context(), "flow", how)
+		f.must(nil, err)
+		if got := record.PastLives[0].WorkflowStartedMs; got != 7 {
+			t.Errorf("%+v: got the start time %d", how, got)
+		}
 	}
 }
 
-var mailResult = journal.Entry{Kind: journal.KindResult, Path: "mail", Value: registry.JSON("1")}
-
-func TestRerun_KeepsTheStartTime(t *testing.T) {
+func TestRerun_MarksAGenerationThatFinishesAnUndo(t *testing.T) {
 	f := newFamily(t)
-	f.failWorkflow("flow", failureAt("pay", "child"), mailResult)
-	f.wantStartTime(rerunOf("pay"), 7)
+	undo := failureAt("undo", "")
+	undo.Cleanup = true
+	f.failWorkflow("flow", failureAt("ship", ""), undo, mailResult)
+	f.wantForcible("flow", rerunOf("ship"), "first finish it: `holdfast job continue flow --rerun undo`")
+	record, err := f.ContinueProcess(t.Context(), "flow", rerunOf("undo"))
+	f.must(nil, err)
+	if !record.PastLives[0].UndoOnly {
+		t.Errorf("got %+v", record.PastLives[0])
+	}
 }
 
-func TestContinue_WarnsOfANewStartTime(t *testing.T) {
+func TestRerun_OfAnUndoNeedsForceBeforeFormat8(t *testing.T) {
+	f := newFamilyOfFormat(t, 7)
+	undo := failureAt("undo", "")
+	undo.Cleanup = true
+	f.failWorkflow("flow", failureAt("ship", ""), undo)
+	f.wantForcible("flow", rerunOf("undo"), "needs storage format 8")
+	f.must(f.ContinueProcess(t.Context(), "flow", forcedRerunOf("undo")))
+}
+
+func TestContinue_OverdueTimerNeedsItsNameOrForce(t *testing.T) {
 	f := newFamily(t)
-	f.runWorkflow("flow", failureAt("pay", ""), mailResult)
-	output := registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExternal, Code: "down"}
-	journal.AddVerdict(&output, []uint64{1}, "")
+	f.runWorkflow("flow")
+	f.record("flow", journal.Entry{Kind: journal.KindTimer, Path: "deadline", DelayMs: 10})
+	f.record("flow", failureAt("pay", ""))
+	f.record("flow", journal.Entry{Kind: journal.KindTurns, WorkflowFields: journal.WorkflowFields{Write: 1, Inputs: []journal.Path{"pay"}}})
+	output := journal.Failed("down", "")
+	journal.AddVerdict(&output, []uint64{2}, "")
 	f.must(f.CompleteProcess(t.Context(), "flow", output, nil))
-	f.wantStartTime(registry.Continuation{From: journal.FromEnd}, 0)
+	f.log.stamp += 11
+	f.wantForcible("flow", registry.Continuation{}, "add --rerun deadline")
+	f.must(f.ContinueProcess(t.Context(), "flow", rerunOf("deadline")))
+}
+
+func TestContinue_ChildWhoseParentHasReactedNeedsForce(t *testing.T) {
+	f := newFamily(t)
+	f.failWorkflow("flow", failureAt("ship", "child"), mailResult)
+	for _, how := range []registry.Continuation{{}, {Restart: true}} {
+		f.wantForcible("child", how, "`flow` has proceeded without it")
+	}
 }

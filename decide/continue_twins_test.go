@@ -22,7 +22,7 @@ func (f family) failThrough(parent, child string, link registry.ParentLink) {
 // wantContinue checks that a continue is rejected with an error that has the text, or accepted if that is empty.
 func (f family) wantContinue(id, from, text string) {
 	f.Helper()
-	_, err := f.ContinueProcess(f.Context(), id, registry.Continuation{From: from})
+	_, err := f.ContinueProcess(f.Context(), id, registry.Continuation{From: from, Force: from != ""})
 	if (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
 		f.Errorf("continue of %s from %q: %v, want %q", id, from, err, text)
 	}

@@ -119,6 +119,9 @@ type NextLife struct {
 	UndoOnly bool `codec:"14,omitempty,format=8"`
 }
 
+// UndoOnlyFormat is the first format that stores [NextLife.UndoOnly].
+const UndoOnlyFormat uint32 = 8
+
 // Keep marks the event with the given sequence number to be carried over.
 func (n *NextLife) Keep(sequence uint64) { (*EventSet)(&n.Kept).Add(sequence) }
 

@@ -3,7 +3,6 @@ package work_test
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,15 +15,6 @@ var fromEnd = registry.Continuation{From: "work.end"}
 // runVersionedShop is runShop for an order whose handler has a version.
 func runVersionedShop(t *testing.T, order shopHandler, story func(s *shop), opts ...work.Option) {
 	runShopWith(t, []work.HandlerOption{work.HandlerVersion(1)}, order, story, opts...)
-}
-
-func (s *shop) orderWarns(text string) {
-	s.Helper()
-	record, err := s.GetProcess(s.Context(), "order")
-	s.must(err)
-	if warnings := strings.Join(record.Runs.Warnings, "\n"); !strings.Contains(warnings, text) {
-		s.Errorf("the warnings are %q, want %q", warnings, text)
-	}
 }
 
 func TestContinueFromEnd_DoesNotResumeAChildThatFollowedTheCause(t *testing.T) {
@@ -43,25 +33,18 @@ func TestContinueFromEnd_DoesNotResumeAChildThatFollowedTheCause(t *testing.T) {
 	}
 	discardsIt := func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
-		s.rejects("order", registry.Continuation{}, "use --from card to run the failed step and the later ones again. Only if")
+		s.rejects("order", registry.Continuation{}, "--force --from card to repeat")
 		s.rejects("order", fromEnd, "may be a compensation or fallback")
-		s.continues("order", registry.Continuation{From: "card"}, 1)
+		s.continues("order", registry.Continuation{From: "card", Force: true}, 1)
 		s.completesWith("card")
 	}
 	t.Run("a compensation", func(t *testing.T) { runShop(t, order(work.Compensating()), discardsIt) })
-	t.Run("a fallback", func(t *testing.T) { runVersionedShop(t, order(), discardsIt) })
+	t.Run("a fallback", func(t *testing.T) { runShop(t, order(), discardsIt) })
 	t.Run("an operator has continued it", func(t *testing.T) {
 		runVersionedShop(t, order(), func(s *shop) {
 			s.suffersOutage(registry.StateFailed)
-			s.continues("card later", registry.Continuation{}, 0)
+			s.continues("card later", registry.Continuation{Force: true}, 0)
 			s.continues("order", fromEnd, 1)
-		})
-	})
-	t.Run("without a version it warns", func(t *testing.T) {
-		runShop(t, order(), func(s *shop) {
-			s.suffersOutage(registry.StateFailed)
-			s.continues("order", fromEnd, 2)
-			s.orderWarns("spawned after a failure")
 		})
 	})
 }
@@ -110,30 +93,21 @@ func TestContinueFrom_ChildThatMayHaveBeenUndone(t *testing.T) {
 		}
 		return s.step(ctx, run, "configure", s.outage())
 	}
-	fromChild := registry.Continuation{From: "vm"}
+	fromChild := registry.Continuation{From: "vm", Force: true}
 	for _, state := range []registry.ProcessState{registry.StateFailed, registry.StateCancelled} {
 		t.Run(state.String(), func(t *testing.T) {
-			fail := func(s *shop) {
+			runShop(t, order, func(s *shop) {
 				s.handle("vm", vm)
 				if state == registry.StateCancelled {
 					s.cancelOrder()
 				}
 				s.suffersOutage(state)
-				s.rejects("order", registry.Continuation{}, "first continue it by its ID")
-			}
-			runVersionedShop(t, order, func(s *shop) {
-				fail(s)
+				s.rejects("order", registry.Continuation{From: "vm"}, `has called "destroy"`)
 				s.rejects("order", fromChild, "may have been undone")
-				s.continues("vm", registry.Continuation{From: "create"}, 0)
+				s.rejects("vm", registry.Continuation{}, "has proceeded without it")
+				s.continues("vm", registry.Continuation{From: "create", Force: true}, 0)
 				s.continues("order", fromChild, 0)
 				s.completesWith("create", "destroy", "create", "configure")
-			}, work.CleanupTimeout(time.Minute))
-			runShop(t, order, func(s *shop) {
-				fail(s)
-				if preview := s.continues("order", fromChild, 1); len(preview.Kept) > 0 {
-					s.Errorf("the dry run keeps %q", preview.Kept)
-				}
-				s.orderWarns(`discarded "destroy"`)
 			}, work.CleanupTimeout(time.Minute))
 		})
 	}

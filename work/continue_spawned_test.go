@@ -157,7 +157,7 @@ func TestContinueFrom_FailedChildKeepsItsSiblings(t *testing.T) {
 		return err
 	}, func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
-		s.rejects("order", registry.Continuation{}, "--from card to run")
+		s.rejects("order", registry.Continuation{}, "--from card to repeat")
 		s.continues("order", registry.Continuation{From: "card"}, 2)
 		s.completesWith("card", "late", "mail")
 	})
@@ -232,7 +232,7 @@ func TestContinue_AfterACleanupNeedsFrom(t *testing.T) {
 		s.runFor(time.Second)
 		s.rejects("slow", registry.Continuation{}, "is being canceled")
 		s.suffersOutage(registry.StateCancelled)
-		s.rejects("order", registry.Continuation{}, `spawned "refund" to clean up`)
+		s.rejects("order", registry.Continuation{}, `has called "refund"`)
 		s.continues("order", registry.Continuation{From: "charge"}, 0)
 		s.completesWith("charge", "refund", "charge", "slow")
 	}, work.CleanupTimeout(time.Minute))
@@ -248,7 +248,7 @@ func TestContinue_SkipsChildrenOfAnInterruptedWait(t *testing.T) {
 	}, func(s *shop) {
 		s.cancelOrder()
 		s.suffersOutage(registry.StateCancelled)
-		s.rejects("order", registry.Continuation{}, "presumably to clean up")
+		s.rejects("order", registry.Continuation{}, `has called "notify"`)
 		s.continues("order", registry.Continuation{From: "work.end"}, 0)
 	}, work.CleanupTimeout(time.Minute))
 }
@@ -262,7 +262,7 @@ func TestContinue_WaitsForTheCleanupOfAChild(t *testing.T) {
 		s.cancelOrder()
 		s.rejects("order", registry.Continuation{}, "Try again")
 		s.suffersOutage(registry.StateCancelled)
-		s.rejects("order", registry.Continuation{}, "continue it by its ID")
+		s.rejects("order", registry.Continuation{}, "repair it by its ID")
 		s.continues("branch", registry.Continuation{From: "charge"}, 0)
 		s.continues("order", registry.Continuation{}, 0)
 		s.completesWith("charge", "refund", "charge", "slow")

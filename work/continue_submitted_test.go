@@ -56,7 +56,7 @@ func TestContinue_PrunedFallbackChildNeedsAnOperator(t *testing.T) {
 		s.suffersOutage(registry.StateFailed)
 		pruneEvenIfNeeded(s.T, s.Registry, registry.ProcessListFilter{IDPrefix: "invoice"})
 		s.bulk(allTasks, "0 [{handled 1}]")
-		s.rejects("order", registry.Continuation{}, "`invoice`, which was deleted")
+		s.rejects("order", registry.Continuation{}, `has called "invoice"`)
 	})
 }
 

@@ -70,8 +70,8 @@ func TestContinue_AfterARefundNeedsFrom(t *testing.T) {
 				return nil, err
 			}, func(s *scenario) {
 				s.fails("down", "")
-				s.isRejected(`--from 'ship it'`, `["refund"]`)
-				check(s.T, s.resume(registry.Continuation{From: from}))
+				s.isRejected(`--from 'ship it'`, `called "refund"`)
+				check(s.T, s.resume(registry.Continuation{From: from, Force: true}))
 				s.completes("<nil>")
 				s.did(effects)
 			})
@@ -98,18 +98,12 @@ func TestContinue_AfterARefundThatFailedNeedsFrom(t *testing.T) {
 			return nil, errors.Join(err, refund(ctx, s))
 		}
 		t.Run(name, func(t *testing.T) {
-			playStrict(t, order, func(s *scenario) {
+			play(t, order, func(s *scenario) {
 				s.fails("down", "")
-				s.isRejected("--from ship", `refund"]`)
+				s.isRejected("--from ship", `refund" after a failure`)
 				check(s.T, s.resume(registry.Continuation{From: "charge"}))
 				s.completes("<nil>")
 				s.did("charge ship refund charge ship")
-			})
-			play(t, order, func(s *scenario) {
-				s.fails("down", "")
-				check(s.T, s.resume(registry.Continuation{}))
-				s.completes("<nil>")
-				s.warns(`began after "ship" had failed`)
 			})
 		})
 	}
@@ -158,7 +152,7 @@ func TestContinue_WithoutAKnownCauseNeedsFrom(t *testing.T) {
 		return nil, s.down()
 	}, func(s *scenario) {
 		s.fails("down", "")
-		s.isRejected("--from card", "--from work.end")
+		s.isRejected("--from card", "--force, which keeps every result")
 		bulks := s.r.(registry.Bulks)
 		bulk, err := bulks.StartBulk(s.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Code: "down"}})
 		check(s.T, err)
@@ -166,7 +160,7 @@ func TestContinue_WithoutAKnownCauseNeedsFrom(t *testing.T) {
 		if refusals, err := bulks.ListBulkRefusals(s.Context(), bulk.ID, registry.PageRequest{}); len(refusals.Items) != 1 || refusals.Items[0].Reason != "needs_from" {
 			s.Errorf("the bulk left %+v, %v", refusals.Items, err)
 		}
-		check(s.T, s.resume(registry.Continuation{From: "work.end"}))
+		check(s.T, s.resume(registry.Continuation{Force: true}))
 		s.completes("<nil>")
 		s.did("card wallet")
 	})

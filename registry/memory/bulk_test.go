@@ -162,7 +162,7 @@ func TestABulkLeavesJobsAloneThatAnAncestorDoesWithout(t *testing.T) {
 		f.nowMs += 3_600_000 // retention has to keep the order
 		f.startBulk("job", 0)
 		f.after(0, "done 0/2 +0 [{handled 2}]")
-		if preview, err := f.PreviewContinue(t.Context(), "job-charge", registry.Continuation{}); preview.HandledBy != "order" {
+		if preview, err := f.PreviewContinue(t.Context(), "job-charge", registry.Continuation{Force: true}); preview.HandledBy != "order" {
 			t.Errorf("the preview is %+v, %v", preview, err)
 		}
 	}

@@ -43,19 +43,13 @@ func (p *Plan) checkCauses(first *plannedEvent, causes []*plannedEvent, maps map
 		independent := insideMap(path, maps) && !firstCauses.precedes(path, event.after(outcomes), maps)
 		return event.follows(first, outcomes) && !independent
 	})
-	unsafe := &Unsafe{Failure: first.label(), CauseKnown: true, Later: later}
-	onlyCauses := len(unsafe.Later) == 0
 	for _, label := range p.labels(func(event *plannedEvent) bool { return event.late }) {
-		if !slices.Contains(unsafe.Later, label) {
-			unsafe.Later = append(unsafe.Later, label)
+		if !slices.Contains(later, label) {
+			later = append(later, label)
 		}
 	}
-	switch {
-	case len(unsafe.Later) == 0:
-	case onlyCauses && !p.versioned:
-		p.Tolerated = unsafe
-	default:
-		p.Unsafe = unsafe
+	if len(later) > 0 {
+		p.Unsafe = &Unsafe{Later: later, From: first.label()}
 	}
 }
 

@@ -41,13 +41,13 @@ func truncated(causes []Path) bool {
 // findChildFailure returns the index of the failure or interruption of the spawned child with this
 // name, or -1. Discarding the spawn instead would start this child and all later ones from scratch,
 // which is right only if the child has been deleted.
-func (p *Plan) findChildFailure(name string, children Children) int {
+func (p *Plan) findChildFailure(name string) int {
 	var spawn *Entry
 	for i, event := range p.events {
 		switch e := event.Entry; {
 		case spawn == nil && e.Kind == KindSpawn && e.Path.String() == name:
 			spawn = e
-		case spawn != nil && e.Path.Awaited() == spawn.Path && e.Failure() && children.Exists(spawn.Child):
+		case spawn != nil && e.Path.Awaited() == spawn.Path && e.Failure() && p.children.Exists(spawn.Child):
 			return i
 		}
 	}
@@ -133,7 +133,7 @@ func (p *Plan) sortSpawned() {
 		case outcome != nil && !outcome.discarded && outcome.Entry.Failure(), outcome == nil && event.Sequence < lastAbandoned:
 			p.Handled = append(p.Handled, start.Child)
 		case outcome == nil || outcome.discarded:
-			child.Unread = !start.Detached && p.KeptCause == "" // an undo resumes only the named children
+			child.Unread = !start.Detached && !p.KeepsCause // an undo resumes only the named children
 			p.events[i].reopened = outcome != nil && outcome.Entry.Failure()
 		}
 		p.Spawned = append(p.Spawned, child)
@@ -152,12 +152,14 @@ type Children interface {
 	// has, by ID, the sequence of the first entry in which AwaitChild recorded an output.
 	SubmittedAfter(failure AwaitedFailure, awaited map[string]uint64) bool
 	Exists(id string) bool
+	// IsCleanup reports whether a child was spawned in a cleanup, or as a compensation.
+	IsCleanup(id string) bool
 }
 
 // discardChildFailures discards the failures that AwaitChild has recorded, and of a deprecated Ask,
 // after which the job neither ran a step that is kept nor submitted a child. With check it also looks
 // for what makes that unsafe.
-func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool) {
+func (p *Plan) discardChildFailures(check bool) {
 	awaited := make(map[string]uint64)
 	for _, event := range slices.Backward(p.events) {
 		if id, ok := rules.AwaitedChild(event.ReplayKey); ok {
@@ -176,19 +178,19 @@ func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool)
 			if !stepFollows && !event.discarded {
 				stepFollows = true
 				if line.Kind == kindSent {
-					reopen(event, p.closings()[line.Question], nowMs)
+					reopen(event, p.closings()[line.Question], p.nowMs)
 				}
 			}
 		case line.Error == nil:
-			if !stepFollows && !event.discarded && !children.Exists(line.Name) {
+			if !stepFollows && !event.discarded && !p.children.Exists(line.Name) {
 				deleted = line.Name
 			}
-		case stepFollows || !event.discarded && children.SubmittedAfter(AwaitedFailure{line.Name, event.OccurredAtMs, event.Sequence}, awaited):
+		case stepFollows || !event.discarded && p.children.SubmittedAfter(AwaitedFailure{line.Name, event.OccurredAtMs, event.Sequence}, awaited):
 			p.Handled = append(p.Handled, line.Name)
 		default:
 			// The deleted child may have been submitted instead of this one.
 			if check && deleted != "" && p.Unsafe == nil {
-				p.Unsafe = &Unsafe{Failure: event.label(), Later: []string{deleted}, LaterDeleted: true}
+				p.Unsafe = &Unsafe{Later: []string{deleted}}
 			}
 			p.FailedChildren, event.discarded = append(p.FailedChildren, line.Name), true
 		}

@@ -34,11 +34,8 @@ type Plan struct {
 	NoSuchStep bool
 	// RerunProblem is set if the calls in Rerun cannot run again.
 	RerunProblem *RerunProblem
-	// Unsafe is set if a plain continue might repeat or lose an effect.
+	// Unsafe is set if the repair could resume work that may have been undone, and has no override.
 	Unsafe *Unsafe
-	// Tolerated is set instead if the job has no version and only causes began after a cause. Such a
-	// job is continued with a warning.
-	Tolerated *Unsafe
 	// AfterChild is set if From names a child, to the first discarded step or child that began after its
 	// failure. That may have undone results which the child keeps.
 	AfterChild string
@@ -58,48 +55,17 @@ type Plan struct {
 	IntactTrace uint64
 	// WorkflowStartedMs is the value for [registry.PastLife.WorkflowStartedMs].
 	WorkflowStartedMs uint64
-	// NeedsStartTime means that a workflow keeps results, but not the entry that has its start time.
-	NeedsStartTime bool
-	// KeptCause is set if Rerun finishes an undo, to the input that has begun the cleanup and stays.
-	KeptCause string
-	// FinishedUndo is set if Rerun resumes a workflow, but names only results that may be those of undos.
-	FinishedUndo string
+	// UndoOnly is the value for [registry.PastLife.UndoOnly].
+	UndoOnly bool
+	// KeepsCause means that Rerun keeps the failure or cancellation to which the workflow has reacted.
+	KeepsCause bool
 
-	events    []plannedEvent
-	versioned bool
-	workflow  bool
-	nowMs     uint64
-	// obstacle is that of a workflow's verdict.
-	obstacle Path
-	// resumed names the inputs of that verdict which a rerun withdraws without naming them.
-	resumed []string
+	events   []plannedEvent
+	workflow bool
+	nowMs    uint64
+	children Children
 	// stoppedAt is the sequence of the request with which the job was canceled for its parent, or 0.
 	stoppedAt uint64
-}
-
-// Unsafe explains why a continue needs an explicit starting point.
-type Unsafe struct {
-	// Failure is the first cause, or the last recorded failure if no cause is known.
-	Failure    string
-	CauseKnown bool
-	// Later are the first steps that started after it.
-	Later []string
-	// Canceled means that Failure is an interruption of a job that finished as canceled.
-	Canceled bool
-	// LaterDeleted means that Later names a deleted child, which may or may not have started after it.
-	LaterDeleted bool
-	// Cleanup means that Failure names the first step or child of the job's cleanup.
-	Cleanup bool
-	// HasChildren means that the job has spawned some, and LateChild that one of them is [SpawnedChild.Late].
-	HasChildren, LateChild bool
-	// Workflow means that the verdict of a workflow rules out a plain continue. Obstacle is the call in the
-	// way, or empty if the verdict has more than [MaxWithdrawn] entries.
-	Workflow bool
-	Obstacle string
-	// Handled names the failures of a workflow that are not in its verdict.
-	Handled []string
-	// Undos names the failed calls of a workflow that may be compensations.
-	Undos []string
 }
 
 type plannedEvent struct {
@@ -115,8 +81,6 @@ type plannedEvent struct {
 	afterCut bool
 	// matched marks an outcome that a name in Rerun matches.
 	matched bool
-	// mayBeUndo marks a failure that may belong to a workflow's cleanup.
-	mayBeUndo bool
 	// inherited marks an event of a workflow that the previous continue has kept.
 	inherited bool
 	// lostToCall marks an interruption that the outcome of another call has caused.
@@ -125,9 +89,12 @@ type plannedEvent struct {
 	turn int
 }
 
+// Overrides reports whether an operator accepts a repair that could resume work which was undone.
+func Overrides(how registry.Continuation) bool { return how.Force || how.From == FromEnd }
+
 // Continue plans the next generation of a finished job.
 func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessRecord, how registry.Continuation, nowMs uint64, children Children) *Plan {
-	p := &Plan{versioned: job.Runs.HandlerVersion > 0, workflow: job.Runs.Workflow != "", nowMs: nowMs}
+	p := &Plan{workflow: job.Runs.Workflow != "", nowMs: nowMs, children: children}
 	if how.Rerun != nil && !p.workflow {
 		p.RerunProblem = &RerunProblem{PlainJob: true}
 		return p
@@ -149,19 +116,19 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	}
 	if p.workflow && !how.Restart {
 		workflow := newWorkflowPlan(p, LastContinue(job))
-		workflow.discard(causesOf(job.Status.AwaitOutput).Verdict, how, children)
+		workflow.discard(causesOf(job.Status.AwaitOutput).Verdict, how)
 		p.resetUnfinished(nowMs)
 		p.sortSpawned()
 		p.IntactTrace = workflow.countIntact()
 		return p
 	}
 	cut := len(p.events)
+	plain := how.From == "" && !how.Restart && !how.Force
 	switch {
 	case how.Restart:
 		cut, p.NewKeys = 0, named
-		p.markUndosOfRestart(job)
 	case how.From != "" && how.From != FromEnd:
-		if cut, p.NewKeys = p.findChildFailure(how.From, children), named; cut < 0 {
+		if cut, p.NewKeys = p.findChildFailure(how.From), named; cut < 0 {
 			cut = p.find(how.From)
 		} else {
 			p.AfterChild = p.firstAfter(cut)
@@ -170,7 +137,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 			cut, p.NoSuchStep = len(p.events), true
 		}
 	default:
-		p.discardCauses(job.Status.AwaitOutput, how.From == "")
+		p.discardCauses(job.Status.AwaitOutput, plain)
 	}
 	for i := range p.events[cut:] {
 		// A signal from SignalOrRegister is input, and its sender cannot repeat it. It goes only if it is named.
@@ -179,16 +146,13 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	}
 	p.resetUnfinished(nowMs)
 	p.discardStaleGroups()
-	plain := how.From == "" && !how.Restart
-	p.discardChildFailures(nowMs, children, plain)
+	p.discardChildFailures(plain)
 	if plain && p.Unsafe == nil {
 		p.Unsafe = p.findCleanup(LastContinue(job).KeptEvents)
+	} else if how.From != "" && !Overrides(how) {
+		p.Unsafe = p.checkFrom(verdict{})
 	}
 	p.sortSpawned()
-	if p.Unsafe != nil {
-		p.Unsafe.HasChildren = len(p.Spawned) > 0
-		p.Unsafe.LateChild = slices.ContainsFunc(p.Spawned, func(child SpawnedChild) bool { return child.Late })
-	}
 	p.keepTrace(LastContinue(job))
 	return p
 }
@@ -198,7 +162,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 func (p *Plan) findCleanup(inherited uint64) *Unsafe {
 	for _, event := range p.events {
 		if event.Entry.Cleanup && event.Sequence > inherited {
-			return &Unsafe{Failure: event.label(), Cleanup: true}
+			return &Unsafe{Later: []string{event.label()}, From: event.label()}
 		}
 	}
 	return nil
@@ -308,8 +272,7 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 		case e.Kind == KindFailure && event.Sequence < p.stoppedAt: // it did not end the job, which resumes
 		case check && first == nil && p.Unsafe == nil && e.Kind != KindExpired:
 			event = p.firstOfGroup(i)
-			p.Unsafe = &Unsafe{Failure: event.label(), Later: p.startedAfter(event, outcomes)}
-			p.Unsafe.Canceled = e.Kind == KindInterrupted && !e.Deadline && output != nil && output.Kind == registry.OutputCancelled
+			p.Unsafe = &Unsafe{Later: p.startedAfter(event, outcomes), From: event.label()}
 		}
 	}
 }

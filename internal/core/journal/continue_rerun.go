@@ -3,6 +3,8 @@ package journal
 import (
 	"slices"
 	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file plans a continue that runs the named calls of a workflow again. Spec 17.5.
@@ -16,10 +18,24 @@ type RerunProblem struct {
 	ActedOn string
 	// Reopened is a given-up call, a timeout or a cancellation that would be discarded without being named.
 	Reopened string
-	// Resumes is the verdict's first input, if the named failures follow it but a named call is no undo.
-	Resumes string
-	// Finished is the [Plan.FinishedUndo] of a job in which an earlier repair has run that step.
-	Finished string
+}
+
+// planRerun withdraws the named outcomes. It withdraws the verdict too, unless the workflow has reacted to
+// that: an operator who names a failed refund wants the refund, and not the shipment that had failed.
+func (p workflowPlan) planRerun(how registry.Continuation, v verdict) *RerunProblem {
+	matches := p.match(how.Rerun.Names)
+	if how.From != FromEnd {
+		p.UndoOnly = p.namesOnlyUndos()
+		if p.UndoOnly || v.Obstacle != "" {
+			cause := p.causeOf(v)
+			p.KeepsCause = p.UndoOnly || cause < 0 || !p.inputs[cause].outcome.matched
+			v = verdict{}
+		}
+	}
+	if problem := p.rerun(how.Rerun.Names, matches, v); problem != nil || how.Force {
+		return problem
+	}
+	return p.findReopened(v)
 }
 
 // match marks the outcomes that each name matches, and returns them.
@@ -67,7 +83,7 @@ func (p workflowPlan) rerun(names []string, matches [][]*plannedEvent, v verdict
 		}
 	}
 	p.markLateChildren(v, outcomes)
-	return p.findReopened(v)
+	return nil
 }
 
 // pending reports whether an outcome has yet to reach its workflow.
@@ -143,7 +159,7 @@ func (p workflowPlan) markLateChildren(v verdict, outcomes map[Path]*plannedEven
 	}
 }
 
-func (p workflowPlan) turnsWithInterruptions() map[int]bool {
+func (p *Plan) turnsWithInterruptions() map[int]bool {
 	turns := make(map[int]bool)
 	for _, event := range p.events {
 		if event.Entry.Kind == KindInterrupted {
@@ -168,7 +184,7 @@ func (p workflowPlan) findReopened(v verdict) *RerunProblem {
 			// A wait loses again, unless it is open while a call runs again.
 		case e.Kind == KindInterrupted, e.isTimeout() && !gaveUp[event.turn]:
 			return &RerunProblem{Reopened: event.label()}
-		case e.Kind == KindCanceled && p.KeptCause != "" && !gaveUp[event.turn]:
+		case e.Kind == KindCanceled && p.KeepsCause && !gaveUp[event.turn]:
 			return &RerunProblem{Reopened: event.label()}
 		}
 	}

@@ -39,10 +39,8 @@ func TestRerun_Discards(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			entries, verdict, want := markedJournal(c.journal)
 			how := rerunOf(c.names)
-			if name == "an earlier verdict" { // or the named failure would count as that of an undo
-				how.From = FromEnd
-			}
-			p := planOf(t, endedWorkflow("obstacle", verdict...), how, entries...)
+			how.Force = true
+			p := planOf(t, endedWorkflow("", verdict...), how, entries...)
 			if got := keptSequences(p); !slices.Equal(got, want) || p.RerunProblem != nil || p.Unsafe != nil || p.NewKeys {
 				t.Errorf("kept %v, want %v; problem: %+v; unsafe: %v; new keys: %v", got, want, p.RerunProblem, p.Unsafe, p.NewKeys)
 			}
@@ -77,7 +75,7 @@ func TestRerun_Problems(t *testing.T) {
 	}
 }
 
-func TestContinue_WarnsOfOverdueTimers(t *testing.T) {
+func TestContinue_FindsOverdueTimers(t *testing.T) {
 	for text, want := range map[string]bool{
 		"timer t; !failure m/1/a; turns m/1/a":           true,
 		"timer t; !failure a; turns a; fired t; turns t": true,
@@ -91,27 +89,9 @@ func TestContinue_WarnsOfOverdueTimers(t *testing.T) {
 		entries, verdict, _ := markedJournal(text)
 		p := planOf(t, endedWorkflow("", verdict...), registry.Continuation{}, entries...)
 		p.nowMs = 1
-		if warnings := p.Summary().Warnings; strings.Contains(fmt.Sprint(warnings), "overdue") != want {
-			t.Errorf("%s: got %q", text, warnings)
+		if overdue := p.OverdueTimers(); (overdue != nil) != want {
+			t.Errorf("%s: got %q", text, overdue)
 		}
-	}
-}
-
-func TestSummary_WarnsOfAnObstacle(t *testing.T) {
-	entries := workflowEntries("failure ship; turns ship; result refund; turns refund")
-	warnings := planOf(t, endedWorkflow("refund", 1), registry.Continuation{From: FromEnd}, entries...).Summary().Warnings
-	if !strings.Contains(fmt.Sprint(warnings), `may have called "refund"`) {
-		t.Errorf("got %q", warnings)
-	}
-}
-
-func TestSummary_WarnsOfANamedObstacle(t *testing.T) {
-	entries := workflowEntries("failure ship; turns ship; failure refund; turns refund")
-	how := rerunOf("refund")
-	how.From = FromEnd
-	warnings := planOf(t, endedWorkflow("refund", 1, 3), how, entries...).Summary().Warnings
-	if !strings.Contains(fmt.Sprint(warnings), `may have called "refund"`) {
-		t.Errorf("got %q", warnings)
 	}
 }
 
@@ -133,7 +113,7 @@ func TestRerun_RecordsWhereEntriesHaveMoved(t *testing.T) {
 	}
 }
 
-func TestSummary_CountsAndWarnings(t *testing.T) {
+func TestSummary_Counts(t *testing.T) {
 	const loop = "result a; turns a; retry b; failure b; turns b; failure c; turns c; result r; turns r"
 	const waits = "!failure a; turns a; spawn c; listen s; signal s; question q; result q/send; closing; joined c; received s; answered q; turns c s q"
 	for name, c := range map[string]struct {
@@ -147,31 +127,21 @@ func TestSummary_CountsAndWarnings(t *testing.T) {
 		"nothing to name":     {registry.Continuation{}, "result a; turns a; turns", "[] 0 0 1 []", nil},
 		"the loser of a race": {registry.Continuation{}, "result a; turns a; interrupted b 1", "[] 0 0 2 []", nil},
 		"a cancellation":      {registry.Continuation{}, "!canceled work.cancel/1; turns work.cancel/1", "[] 0 0 0 []", nil},
-		"a failure":           {rerunOf("b"), loop, "[b] 0 1 2 [c]", []string{`used its outcome: "c", "r".`}},
+		"a failure":           {rerunOf("b"), loop, "[b] 0 1 2 [c]", nil},
 		"the last call":       {rerunOf("b"), "result a; turns a; failure b; turns b", "[b] 0 1 1 []", nil},
-		"a second time":       {rerunOf("b"), "result r; failure b; turns b; turns r", "[b] 0 1 1 []", []string{`used its outcome: "r".`}},
-		"a finished step":     {rerunOf("c r"), loop, "[c r] 1 1 1 [b]", []string{`failure of "c"`, "old idempotency keys"}},
-		"from":                {registry.Continuation{From: "b"}, loop, "[b c r] 1 2 1 []", []string{`may happen twice: "r".`}},
+		"a second time":       {rerunOf("b"), "result r; failure b; turns b; turns r", "[b] 0 1 1 []", nil},
+		"a finished step":     {rerunOf("c r"), loop, "[c r] 1 1 1 [b]", nil},
+		"from":                {registry.Continuation{From: "b"}, loop, "[b c r] 1 2 1 []", nil},
 		"waits that recur":    {registry.Continuation{From: FromEnd}, waits, "[a] 0 1 3 []", nil},
-		"a fired timer":       {rerunOf("a t"), "timer t; failure a; turns a; fired t; turns t", "[t a] 1 1 0 []", []string{`win their races: "t".`}},
-		"a kept answer":       {rerunOf("a"), waits, "[a] 0 1 3 []", []string{"Calls followed", `what they were about: "q".`}},
-		"restart":             {registry.Continuation{Restart: true}, waits, "[a c s q] 3 1 0 []", []string{`may happen twice: "c".`}},
+		"a fired timer":       {rerunOf("a t"), "timer t; failure a; turns a; fired t; turns t", "[t a] 1 1 0 []", nil},
+		"a kept answer":       {rerunOf("a"), waits, "[a] 0 1 3 []", nil},
+		"restart":             {registry.Continuation{Restart: true}, waits, "[a c s q] 3 1 0 []", nil},
 	} {
 		entries, verdict, _ := markedJournal(c.journal)
 		s := planOf(t, endedWorkflow("", verdict...), c.how, entries...).Summary()
 		got := fmt.Sprint(s.DiscardedNames, s.DiscardedFinished, s.DiscardedFailures, s.Kept, s.KeptFailureNames)
 		if got != c.want || !slices.EqualFunc(s.Warnings, c.warnings, strings.Contains) {
 			t.Errorf("%s: got %s with %q, want %s with %q", name, got, s.Warnings, c.want, c.warnings)
-		}
-	}
-}
-
-func TestSummary_WarnsOfALaterTime(t *testing.T) {
-	for _, how := range []registry.Continuation{rerunOf("b"), {From: FromEnd}} {
-		entries, verdict, _ := markedJournal("result a; turns a; !failure b; turns b; result c; turns c")
-		warnings := planOf(t, endedWorkflow("c", verdict...), how, entries...).Summary().Warnings
-		if !strings.Contains(fmt.Sprint(warnings), "depend on run.now()") {
-			t.Errorf("%+v: got %q", how, warnings)
 		}
 	}
 }
@@ -184,18 +154,8 @@ func TestSummary_CountsBeyondItsLists(t *testing.T) {
 	}
 	s := planOf(t, endedWorkflow(""), rerunOf("a/*"), entries...).Summary()
 	got := fmt.Sprint(s.Discarded, s.KeptFailures, s.Kept, len(s.DiscardedNames), len(s.KeptFailureNames))
-	if got != "150 150 150 100 100" || !strings.HasSuffix(s.Warnings[0], "and 295 more.") {
-		t.Errorf("got %s with %q", got, s.Warnings)
-	}
-}
-
-func TestSummary_VerdictWithAPendingFallback(t *testing.T) {
-	job := endedWorkflow("", 1, 4)
-	job.PastLives = []registry.PastLife{{KeptEvents: 2}}
-	entries := workflowEntries("failure card; result invoice; turns card; canceled work.cancel/2; turns work.cancel/2")
-	warnings := planOf(t, job, registry.Continuation{}, entries...).Summary().Warnings
-	if !strings.Contains(fmt.Sprint(warnings), `used its outcome: "invoice"`) {
-		t.Errorf("got %q", warnings)
+	if got != "150 150 150 100 100" {
+		t.Errorf("got %s", got)
 	}
 }
 
@@ -218,14 +178,9 @@ func TestRerun_LateChildren(t *testing.T) {
 }
 
 func TestContinue_StartTime(t *testing.T) {
-	entries := workflowEntries("failure a; turns a; result b; turns b")
-	entries[1].StartedMs = 7
-	if p := planOf(t, endedWorkflow("b", 1), registry.Continuation{From: FromEnd}, entries...); !p.NeedsStartTime || p.WorkflowStartedMs != 0 {
-		t.Errorf("work.end resets the time and warns, but got %+v", p)
-	}
 	job := endedWorkflow("")
 	job.PastLives = []registry.PastLife{{KeptEvents: 1, WorkflowStartedMs: 7}}
-	if got := planOf(t, job, registry.Continuation{}, entries[2]).WorkflowStartedMs; got != 7 {
+	if got := planOf(t, job, registry.Continuation{}, workflowEntries("result b")...).WorkflowStartedMs; got != 7 {
 		t.Errorf("a job that was canceled right after a rerun starts at %d", got)
 	}
 }

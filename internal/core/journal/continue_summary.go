@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -15,6 +14,7 @@ type plannedCall struct {
 	// start is its first event, and latest the one that has its state.
 	start, latest *plannedEvent
 	discarded     bool
+	inCleanup     bool
 	approvers     []string
 }
 
@@ -44,6 +44,7 @@ func (p *Plan) calls() (calls []*plannedCall) {
 		if e.Prompt != nil && e.Prompt.Approvers != nil {
 			call.approvers = e.Prompt.Approvers
 		}
+		call.inCleanup = call.inCleanup || e.Cleanup || e.Kind == KindSpawn && p.children.IsCleanup(e.Child)
 		// A wait gets the same outcome again if what it has waited for is kept.
 		recurs := kept[j.Taken(e)] || (e.Kind == KindJoined || e.Kind == KindFired) && !call.start.discarded
 		call.latest, call.discarded = event, event.discarded && !recurs
@@ -94,7 +95,11 @@ func (p *Plan) Failures() []string {
 // Summary counts the calls by their fate. It leaves NewKeys to the caller, who knows the storage format.
 func (p *Plan) Summary() *registry.ContinuePlan {
 	calls := p.calls()
-	s := &registry.ContinuePlan{Warnings: p.warnings(calls)}
+	s := new(registry.ContinuePlan)
+	discardsCall := slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.discarded && event.Entry.place != keyNote })
+	if names := namesOf(calls, (*plannedCall).staysFailed); p.workflow && !discardsCall && len(names) > 0 {
+		s.Warnings = []string{"Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name: " + rules.QuoteNames(names) + "."}
+	}
 	for _, call := range calls {
 		switch {
 		case call.staysFailed():
@@ -124,81 +129,4 @@ func appendPreviewed[T any](list []T, item T) []T {
 		return list
 	}
 	return append(list, item)
-}
-
-func (p *Plan) warnings(calls []*plannedCall) (warnings []string) {
-	warn := func(text string, wanted func(*plannedCall) bool) {
-		if names := namesOf(calls, wanted); len(names) > 0 {
-			warnings = append(warnings, text+": "+rules.QuoteNames(names)+".")
-		}
-	}
-	if p.workflow && !slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.discarded && event.Entry.place != keyNote }) {
-		warn("Nothing is discarded, so the recorded failures stay. To run one again, use --rerun with its name", (*plannedCall).staysFailed)
-	}
-	warnings = append(warnings, p.undoWarnings(calls)...)
-	failure := p.firstHandledFailure()
-	mayReact := func(c *plannedCall) bool { return c.mayReactTo(failure) }
-	if failure != nil && slices.ContainsFunc(calls, mayReact) {
-		text := fmt.Sprintf("Calls followed the failure of %q. If their names or branches depend on run.now(), new calls may repeat their work. "+
-			"The calls that followed may also have undone the failed call, replaced it or used its outcome", failure.label())
-		warn(text, mayReact)
-		warn("These questions keep their answers, even if the repair changes what they were about", func(c *plannedCall) bool {
-			return c.latest.Entry.Kind == KindAnswered && !c.discarded && c.mayReactTo(failure)
-		})
-	} else if p.obstacle != "" && !p.NewKeys && p.KeptCause == "" {
-		warnings = append(warnings, fmt.Sprintf("The workflow may have called %q in response to its error. If that has undone its work, the job needs a restart "+
-			"once every undo has succeeded. If later names or branches depend on run.now(), new calls may repeat finished work.", p.obstacle.String()))
-	}
-	if overdue := p.OverdueTimers(); len(overdue) > 0 && p.workflow {
-		warnings = append(warnings, "If a call that runs again is in a race with an overdue timer, the timer wins. "+
-			"To start such a timer over, name it in --rerun: "+rules.QuoteNames(overdue)+".")
-	}
-	warn("Timers that had fired start over, so a late signal or result may now win their races", func(c *plannedCall) bool {
-		return c.discarded && c.latest.matched && c.latest.Entry.Kind == KindFired
-	})
-	if p.NewKeys {
-		warn("Finished steps or spawned children can run again with new idempotency keys, so their effects may happen twice", (*plannedCall).repeatsEffect)
-	} else if p.workflow {
-		warn("Finished steps run again with their old idempotency keys, so a provider may drop them as duplicates, "+
-			"and a SQL step that has committed returns its stored result within the relay's --step-grace, but commits again after it", (*plannedCall).repeatsEffect)
-	}
-	return warnings
-}
-
-func (c *plannedCall) repeatsEffect() bool {
-	if c.start.Entry.Kind == KindSpawn {
-		return c.start.discarded
-	}
-	return c.discarded && c.succeeded() && c.latest.Entry.HasEffect()
-}
-
-// handledFailure reports whether a failure is discarded to which the workflow may have reacted. Even a verdict
-// can have one that an earlier continue kept, because a rehearsal does not see a fallback that is still pending.
-func (e *plannedEvent) handledFailure() bool {
-	return e.discarded && (e.matched && e.Entry.Withdrawable() || e.inherited && e.Entry.Failure())
-}
-
-func (p *Plan) firstHandledFailure() (first *plannedEvent) {
-	for i := range p.events {
-		if event := &p.events[i]; event.handledFailure() && (first == nil || first.wasAfter(event)) {
-			first = event
-		}
-	}
-	return first
-}
-
-func (c *plannedCall) mayReactTo(failure *plannedEvent) bool {
-	switch c.start.Entry.Kind {
-	case KindTimer, KindListen:
-		return false
-	}
-	return !c.latest.handledFailure() && c.latest.wasAfter(failure)
-}
-
-// wasAfter goes by turns if it can, because an earlier continue may have kept an outcome for a later turn.
-func (e *plannedEvent) wasAfter(other *plannedEvent) bool {
-	if e.turn > 0 && other.turn > 0 {
-		return e.turn > other.turn
-	}
-	return e.Sequence > other.Sequence
 }

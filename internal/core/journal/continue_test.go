@@ -13,6 +13,7 @@ import (
 type storedChildren struct{}
 
 func (storedChildren) SubmittedAfter(AwaitedFailure, map[string]uint64) bool { return false }
+func (storedChildren) IsCleanup(string) bool                                 { return false }
 func (storedChildren) Exists(string) bool                                    { return true }
 
 // failedOf returns the record of a job that has failed of these causes.
@@ -76,7 +77,7 @@ func TestContinueAfterACleanup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			unsafe := planOf(t, c.job, c.how, chargeStep, c.cleanup).Unsafe
-			if rejected := unsafe != nil && unsafe.Cleanup && unsafe.Failure == "refund"; rejected != c.rejected || !rejected && unsafe != nil {
+			if rejected := unsafe != nil && unsafe.From == "refund"; rejected != c.rejected || !rejected && unsafe != nil {
 				t.Errorf("the continue is unsafe because of %+v", unsafe)
 			}
 		})
@@ -133,7 +134,7 @@ func TestContinueWithTraceNotes(t *testing.T) {
 	})
 	t.Run("they do not split a group's failures", func(t *testing.T) {
 		failed := func(name string) Entry { return Entry{Kind: KindFailure, Path: Path(name), Child: name, Error: down} }
-		if p := planOf(t, failedOf(), registry.Continuation{}, failed("a"), traceNote("r a"), failed("b")); p.Unsafe == nil || p.Unsafe.Failure != "a" {
+		if p := planOf(t, failedOf(), registry.Continuation{}, failed("a"), traceNote("r a"), failed("b")); p.Unsafe == nil || p.Unsafe.From != "a" {
 			t.Errorf("the continue is unsafe because of %+v", p.Unsafe)
 		}
 	})
@@ -200,10 +201,6 @@ func TestContinue_WithSeveralCauses(t *testing.T) {
 			}
 			job := failedOf()
 			job.Status.AwaitOutput.Raw = RawCauses(causes, "m")
-			if p := planOf(t, job, registry.Continuation{}, c.entries...); p.Unsafe != nil || (p.Tolerated != nil) != c.rejected {
-				t.Errorf("without a version, the continue is unsafe because of %+v, and tolerates %+v", p.Unsafe, p.Tolerated)
-			}
-			job.Runs.HandlerVersion = 1
 			if unsafe := planOf(t, job, registry.Continuation{}, c.entries...).Unsafe; (unsafe != nil) != c.rejected {
 				t.Errorf("the continue is unsafe because of %+v", unsafe)
 			}

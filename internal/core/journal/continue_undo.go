@@ -2,81 +2,179 @@ package journal
 
 import (
 	"cmp"
-	"fmt"
+	"math"
 	"slices"
 	"strings"
-
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file is about undos that have failed. An operator who names a failed refund wants that refund,
-// but without the failure that led to the refund, the workflow would ship the order. Spec 17.5.
+// This file finds the calls that may have undone a job's work, as a refund does. A repair that resumed
+// the job after such a call would ship an order that is no longer paid for. ADR 0065, spec 17.5.
 
-// planRerun withdraws the named outcomes, and also the verdict unless the names may be those of undos.
-func (p workflowPlan) planRerun(how registry.Continuation, v verdict) *RerunProblem {
-	names := how.Rerun.Names
-	matches := p.match(names)
-	cause := p.causeOf(v)
-	if how.From == FromEnd || v.Obstacle == "" || cause < 0 {
-		return p.rerun(names, matches, v)
-	}
-	causeName := p.inputs[cause].outcome.label()
-	first := p.firstWithdrawn(func(event *plannedEvent) bool { return event.matched })
-	namesForwardWork := p.firstWithdrawn(func(event *plannedEvent) bool { return event.matched && !event.mayBeUndo }) >= 0
-	if first > cause && !namesForwardWork {
-		p.KeptCause = causeName
-		return p.rerun(names, matches, verdict{})
-	}
-	problem := p.rerun(names, matches, v)
-	firstFailure := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.failed() && input.outcome.matched })
-	// The advice for a reopened call would be to name more, which only resumes more.
-	if firstFailure > cause && (problem == nil || problem.Reopened != "") {
-		return &RerunProblem{Resumes: causeName}
-	}
-	if problem != nil {
-		return problem
-	}
-	result := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.is(KindResult) && input.outcome.matched })
-	if first >= 0 || result <= cause {
+// Unsafe explains why a repair needs an override.
+type Unsafe struct {
+	// Later names calls that may have undone or replaced work. It is empty if the journal may lack them.
+	Later []string
+	// From is set for a plain job, to the call from which it has to resume if nothing was undone.
+	From string
+	// Undos names the failed calls of a workflow that may be undos, and Handled its other failures that stay.
+	Undos, Handled []string
+}
+
+// unsafeAfter returns nil if there are no such calls.
+func (p *Plan) unsafeAfter(undos []*plannedCall) *Unsafe {
+	if len(undos) == 0 {
 		return nil
 	}
-	// Only results are named, as when an operator repeats the command that has finished an undo.
-	p.FinishedUndo = p.inputs[result].outcome.label()
-	if slices.ContainsFunc(p.inputs[cause:result], func(input plannedInput) bool { return input.is(KindContinued) }) {
-		return &RerunProblem{Finished: p.FinishedUndo}
+	return &Unsafe{Later: namesOf(undos, (*plannedCall).hasEffect)}
+}
+
+// checkFrom rejects a cut that discards a possible undo, and keeps work that the undo may have reversed.
+func (p *Plan) checkFrom(v verdict) *Unsafe {
+	calls := p.calls()
+	if !slices.ContainsFunc(calls, (*plannedCall).keepsWork) {
+		return nil
+	}
+	follows := p.followers(calls, func(event *plannedEvent) bool { return !v.clears(event) })
+	return p.unsafeAfter(slices.DeleteFunc(calls, func(call *plannedCall) bool {
+		return !call.discarded || !follows[call] && !call.cleansUp(v)
+	}))
+}
+
+// checkRerun rejects a rerun of a failure to which the workflow may have reacted.
+func (p workflowPlan) checkRerun(v verdict) *Unsafe {
+	named := func(event *plannedEvent) bool { return event.matched && event.discarded && !v.clears(event) }
+	calls := p.calls()
+	follows := p.followers(calls, named)
+	// The turns after a cut are not compared with the code. So a deploy could resume another item of a map
+	// that has cleaned up after an error of its own code, which is no input.
+	reacts := p.followers(calls, func(*plannedEvent) bool { return true })
+	undos := slices.DeleteFunc(calls, func(call *plannedCall) bool {
+		return !follows[call] && !(call.latest.afterCut && call.cleansUp(v) && !reacts[call])
+	})
+	if len(undos) > 0 {
+		return p.unsafeAfter(undos)
+	}
+	// An undo may have run while an interrupted call was open. Without a verdict, one may have been in flight.
+	for i := range p.events {
+		event := &p.events[i]
+		if named(event) && event.isSetback() && (!v.exists() || event.pending() || event.Entry.Kind == KindInterrupted) {
+			return new(Unsafe)
+		}
 	}
 	return nil
 }
 
-// markUndos marks the failures, timeouts and cancellations that may belong to the workflow's reaction to
-// an earlier one. The journal does not say which calls are undos, so this only rules out the others.
-func (p workflowPlan) markUndos(v verdict) {
-	if v.Obstacle == "" {
-		return
+// checkPending looks for what a rehearsal does not see: the outcomes that an earlier repair has kept, and
+// that the workflow has not got since. One may be the reaction to a failure that is withdrawn now.
+func (p workflowPlan) checkPending() *Unsafe {
+	calls := p.calls()
+	follows := p.followers(calls, func(event *plannedEvent) bool { return event.inherited && event.discarded })
+	return p.unsafeAfter(slices.DeleteFunc(calls, func(call *plannedCall) bool {
+		return !follows[call] || !call.latest.inherited || !call.latest.pending() || !call.keepsWork()
+	}))
+}
+
+// namesOnlyUndos reports whether a rerun names a failure in a cleanup, and no step or child outside one.
+func (p workflowPlan) namesOnlyUndos() (found bool) {
+	for _, call := range p.calls() {
+		if !call.latest.matched || !call.hasEffect() {
+			continue
+		}
+		if !call.inCleanup {
+			return false
+		}
+		found = found || call.failed()
 	}
-	var setbacks []*plannedEvent
+	return found
+}
+
+// failedUndos names the failed calls of a cleanup. Otherwise, it names the last call if that has failed
+// after another failure, since a rerun of the last call needs no override either.
+func (p workflowPlan) failedUndos() []string {
+	calls := p.calls()
+	if names := namesOf(calls, func(call *plannedCall) bool { return call.inCleanup && call.failed() }); len(names) > 0 {
+		return names
+	}
+	follows := p.followers(calls, func(*plannedEvent) bool { return true })
+	return namesOf(calls[max(len(calls)-1, 0):], func(call *plannedCall) bool { return follows[call] && call.failed() })
+}
+
+// hasEffect is false for a timer and a signal wait.
+func (c *plannedCall) hasEffect() bool {
+	e := c.start.Entry
+	return e.HasEffect() || e.Kind == KindQuestion || e.Kind == KindInterrupted
+}
+
+// keepsWork includes signals and answers, since a payment may arrive as one.
+func (c *plannedCall) keepsWork() bool {
+	if c.start.Entry.Kind == KindSpawn {
+		return !c.start.discarded
+	}
+	return !c.discarded && c.succeeded() && c.latest.Entry.Kind != KindFired
+}
+
+// cleansUp includes the obstacle of a verdict, which may be all that marks an undo of an older worker.
+func (c *plannedCall) cleansUp(v verdict) bool {
+	return c.hasEffect() && (c.inCleanup || c.start.Entry.Path == v.Obstacle)
+}
+
+// isSetback reports whether a job may react to the event with an undo or a fallback. A timer counts only
+// if a rerun starts it over.
+func (e *plannedEvent) isSetback() bool {
+	entry := e.Entry
+	stops := entry.Failure() || entry.isTimeout() || entry.Kind == KindCanceled || entry.Kind == KindFired && e.matched
+	return stops && (!e.lostToCall || e.matched)
+}
+
+// followers returns the calls with an effect that follow one of the wanted setbacks, unless the two are in
+// different items of a map.
+func (p *Plan) followers(calls []*plannedCall, wanted func(*plannedEvent) bool) map[*plannedCall]bool {
+	type moment struct {
+		at   uint64
+		path Path
+		call *plannedCall // nil for a setback
+	}
+	var moments []moment
+	outcomes := p.byPath(func(event *plannedEvent) bool { return event.Entry.place == keyOutcome })
+	for _, call := range calls {
+		if call.hasEffect() {
+			moments = append(moments, moment{p.positionOf(call, outcomes), call.start.Entry.Path, call})
+		}
+	}
 	gaveUp := p.turnsWithInterruptions()
 	for i := range p.events {
-		event, e := &p.events[i], p.events[i].Entry
-		if event.turn > 0 && !event.lostToCall && (e.Failure() || e.isTimeout() || e.Kind == KindCanceled) {
-			setbacks = append(setbacks, event)
+		event := &p.events[i]
+		switch {
+		case !event.isSetback() || !wanted(event):
+		case !p.workflow:
+			moments = append(moments, moment{event.Sequence, event.Entry.Path, nil})
+		// The path of a timeout has no item, but those of the calls that it gave up do.
+		case event.turn > 0 && (event.matched || !event.Entry.isTimeout() || !gaveUp[event.turn]):
+			moments = append(moments, moment{uint64(event.turn), event.Entry.Path, nil})
 		}
 	}
-	slices.SortStableFunc(setbacks, func(a, b *plannedEvent) int { return cmp.Compare(a.turn, b.turn) })
-	start := p.startOfReaction(v)
-	earlier, next := make(scopeCounts), 0
-	for _, event := range setbacks {
-		for ; setbacks[next].turn < event.turn; next++ {
-			// The path of a timeout has no item, but those of the calls that it gave up do.
-			if e := setbacks[next].Entry; !e.isTimeout() || !gaveUp[setbacks[next].turn] {
-				earlier.add(e.Path)
-			}
+	// The sort is stable, so that a call precedes its own failure.
+	slices.SortStableFunc(moments, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
+	follows, setbacks := make(map[*plannedCall]bool), make(scopeCounts)
+	for _, m := range moments {
+		if m.call == nil {
+			setbacks.add(m.path)
+		} else {
+			follows[m.call] = setbacks.outsideOtherItems(m.path) > 0
 		}
-		// An error of the workflow's own code is no input, so nothing need precede the obstacle.
-		hasCause := earlier.outsideOtherItems(event.Entry.Path) > 0 || event.Entry.Path == v.Obstacle
-		event.mayBeUndo = hasCause && p.inputs[event.turn-1].write >= start
 	}
+	return follows
+}
+
+// positionOf returns the latest turn of a workflow, or sequence of a plain job, at which a call may have begun.
+func (p *Plan) positionOf(call *plannedCall, outcomes map[Path]*plannedEvent) uint64 {
+	switch {
+	case p.workflow:
+		return cmp.Or(uint64(call.latest.turn), math.MaxUint64)
+	case call.start.Entry.named():
+		return call.start.after(outcomes) + 1
+	}
+	return call.start.Sequence
 }
 
 // scopeCounts counts paths in all, under the empty path, and by the maps and items around them.
@@ -110,62 +208,4 @@ func (c scopeCounts) outsideOtherItems(path Path) int {
 		count -= c[anyItem(item)] - c[item]
 	}
 	return count
-}
-
-// startOfReaction returns the index of the write that has recorded the call of a verdict's obstacle.
-func (p workflowPlan) startOfReaction(v verdict) int {
-	description := " '" + string(v.Obstacle) + "' in turn "
-	start := slices.IndexFunc(p.events, func(event plannedEvent) bool {
-		return slices.ContainsFunc(event.Entry.Calls, func(call string) bool { return strings.Contains(call, description) })
-	})
-	if cause := p.causeOf(v); start < 0 && cause >= 0 { // a write lists only its first calls
-		return p.inputs[cause].write + 1
-	}
-	return start
-}
-
-// markUndosOfRestart works on a copy, because the plan of a restart has no turns.
-func (p *Plan) markUndosOfRestart(job *registry.ProcessRecord) {
-	v := causesOf(job.Status.AwaitOutput).Verdict
-	if v.Obstacle == "" {
-		return
-	}
-	withTurns := newWorkflowPlan(&Plan{events: slices.Clone(p.events)}, LastContinue(job))
-	withTurns.markUndos(v)
-	for i := range p.events {
-		p.events[i].mayBeUndo = withTurns.events[i].mayBeUndo
-	}
-}
-
-// mayBeUnfinishedUndo is false for a call that a rerun names.
-func (c *plannedCall) mayBeUnfinishedUndo() bool { return c.latest.mayBeUndo && !c.latest.matched }
-
-// undoWarnings tells an operator what becomes of the failed undos.
-func (p *Plan) undoWarnings(calls []*plannedCall) (warnings []string) {
-	if p.KeptCause != "" {
-		warnings = append(warnings, fmt.Sprintf("The workflow keeps %q, so it repeats only the named calls, and then ends as before. "+
-			"Name only undos, because any other call would resume work that may have been undone.", p.KeptCause))
-	}
-	if names := namesOf(calls, (*plannedCall).mayBeUnfinishedUndo); len(names) > 0 {
-		warnings = append(warnings, "If one of these failed calls is an undo, finish it with --rerun before any other repair: "+rules.QuoteNames(names)+".")
-	}
-	if len(p.resumed) > 0 {
-		warnings = append(warnings, "This does more than finish an undo. It also withdraws these failures or cancellations, "+
-			"so the work that they stopped resumes, even if it has been undone: "+rules.QuoteNames(p.resumed)+".")
-	}
-	return warnings
-}
-
-// unnamedCauses returns the verdict's inputs that a rerun withdraws without naming them, if the workflow
-// has reacted to the verdict.
-func (p workflowPlan) unnamedCauses(v verdict) (names []string) {
-	if v.Obstacle == "" || p.KeptCause != "" {
-		return nil
-	}
-	for _, input := range p.inputs {
-		if v.discards(input.outcome) && !input.outcome.matched {
-			names = append(names, input.outcome.label())
-		}
-	}
-	return names
 }

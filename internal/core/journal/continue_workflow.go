@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -48,6 +49,15 @@ func (v verdict) discards(event *plannedEvent) bool {
 	_, found := slices.BinarySearch(v.Discard, event.Sequence)
 	return found
 }
+
+// exists is false if the job has ended without a worker's verdict, as after a forced cancellation.
+func (v verdict) exists() bool { return len(v.Discard) > 0 || v.Obstacle != "" }
+
+// blocks reports whether the verdict rules out a plain continue.
+func (v verdict) blocks() bool { return v.Obstacle != "" || v.Truncated }
+
+// clears reports whether the rehearsal has shown that no call depends on a failure.
+func (v verdict) clears(event *plannedEvent) bool { return !v.blocks() && v.discards(event) }
 
 // Withdrawable reports whether the verdict of a workflow can discard the entry.
 func (e *Entry) Withdrawable() bool { return e.Failure() || e.unnamedInput() }
@@ -105,41 +115,48 @@ func newWorkflowPlan(plan *Plan, previous registry.PastLife) workflowPlan {
 }
 
 // discard marks what a continue does not keep.
-func (p workflowPlan) discard(v verdict, how registry.Continuation, children Children) {
+func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 	cause := p.causeOf(v)
-	p.markUndos(v)
-	p.obstacle = v.Obstacle
 	if v.Obstacle != "" {
 		p.markSpawnsAfter(cause)
 	}
+	var unsafe *Unsafe
 	switch from := how.From; {
 	case how.Rerun != nil:
 		p.RerunProblem = p.planRerun(how, v)
-		p.resumed = p.unnamedCauses(v)
-	case from == "":
-		p.discardIf(v.discards)
-		if v.Obstacle != "" || v.Truncated {
-			calls := p.calls()
-			p.Unsafe = &Unsafe{Workflow: true, Obstacle: v.Obstacle.String(), Handled: namesOf(calls, (*plannedCall).staysFailed)}
-			p.Unsafe.Undos = namesOf(calls, (*plannedCall).mayBeUnfinishedUndo)
-			if cause >= 0 {
-				p.Unsafe.Failure = p.inputs[cause].outcome.label()
-			}
+		if !p.UndoOnly {
+			unsafe = cmp.Or(p.checkRerun(v), p.checkPending())
 		}
-	case from == FromEnd:
+	case from == FromEnd || from == "" && how.Force && v.blocks():
 		p.discardIf(v.discards)
 		if cause >= 0 {
 			p.cut(cause, reusable)
 		}
+	case from == "":
+		p.discardIf(v.discards)
+		if unsafe = p.checkPending(); v.Obstacle != "" {
+			unsafe = &Unsafe{Later: []string{v.Obstacle.String()}, Handled: namesOf(p.calls(), (*plannedCall).staysFailed)}
+		} else if v.Truncated {
+			unsafe = new(Unsafe)
+		}
 	default:
-		resumesChild := p.findChildFailure(from, children) >= 0
+		resumesChild := p.findChildFailure(from) >= 0
 		if resumesChild {
 			p.AfterChild = v.Obstacle.String()
 		}
 		p.discardFrom(from, v, resumesChild)
+		unsafe = p.checkFrom(v)
+	}
+	if unsafe != nil && !Overrides(how) {
+		unsafe.Undos = p.failedUndos()
+		p.Unsafe = unsafe
+	}
+	// Without a verdict, the generation that was to finish an undo has not reached the end of its cleanup.
+	if p.previous.UndoOnly && !v.exists() && !Overrides(how) && p.KeepsResults() {
+		p.UndoOnly = true
 	}
 	p.discardLastCalls()
-	p.planStartTime(how)
+	p.planStartTime()
 }
 
 // causeOf returns the index of a verdict's first input, or -1.
@@ -149,13 +166,12 @@ func (p workflowPlan) causeOf(v verdict) int {
 
 // planStartTime handles a continue that keeps the idempotency keys, but not the first write, which has the
 // workflow's start time. With a new time, a step that is named after the date would run twice.
-func (p workflowPlan) planStartTime(how registry.Continuation) {
+func (p workflowPlan) planStartTime() {
 	if p.NewKeys || slices.ContainsFunc(p.events, func(event plannedEvent) bool { return event.Entry.EndsWrite() && !event.discarded }) {
 		return
 	}
-	p.NeedsStartTime = p.KeepsResults()
 	p.WorkflowStartedMs = p.previous.WorkflowStartedMs
-	if writes := p.journal.Writes(); how.Rerun != nil && len(writes) > 0 {
+	if writes := p.journal.Writes(); len(writes) > 0 {
 		p.WorkflowStartedMs = writes[0].StartedMs
 	}
 }

@@ -10,23 +10,19 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// workflowEntries reads a journal such as "result a; turns a; interrupted b 1". In a turns entry,
-// "+a" describes the call of a.
+// workflowEntries reads a journal such as "result a; turns a; interrupted b 1". The word "cleanup" at the
+// end of an entry marks a call of a cleanup.
 func workflowEntries(text string) (entries []Entry) {
 	for line := range strings.SplitSeq(text, ";") {
 		words := strings.Fields(line)
-		e := Entry{Kind: Kind(words[0]), Value: registry.JSON("7"), N: 1}
+		e := Entry{Kind: Kind(words[0]), Value: registry.JSON("7"), N: 1, Cleanup: slices.Contains(words, "cleanup")}
 		if len(words) > 1 {
 			e.Path = Path(words[1])
 		}
 		switch e.Kind {
 		case KindTurns:
 			for _, word := range words[1:] {
-				if path, isCall := strings.CutPrefix(word, "+"); isCall {
-					e.Calls = append(e.Calls, "step '"+path+"' in turn 1")
-				} else {
-					e.Inputs = append(e.Inputs, Path(word))
-				}
+				e.Inputs = append(e.Inputs, Path(word))
 			}
 		case KindInterrupted:
 			e.Turn, _ = strconv.ParseUint(words[2], 10, 64)
@@ -103,7 +99,7 @@ func TestContinueWorkflow_Discards(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			entries, verdict, want := markedJournal(c.journal)
-			p := planOf(t, endedWorkflow("", verdict...), registry.Continuation{From: c.from}, entries...)
+			p := planOf(t, endedWorkflow("", verdict...), registry.Continuation{From: c.from, Force: c.from != ""}, entries...)
 			if got := keptSequences(p); !slices.Equal(got, want) || p.Unsafe != nil {
 				t.Errorf("kept %v, want %v; unsafe: %v", got, want, p.Unsafe)
 			}
@@ -180,7 +176,7 @@ func TestContinueWorkflow_FromKeptResultKeepsWhatTheRepairHasRun(t *testing.T) {
 func TestContinueWorkflow_Children(t *testing.T) {
 	entries := workflowEntries("spawn a; spawn b; spawn c; failure a; failure b; turns a b; spawn refund")
 	p := planOf(t, endedWorkflow("refund", 5), registry.Continuation{}, entries...)
-	if u := p.Unsafe; u == nil || u.Obstacle != "refund" || u.Failure != "b" {
+	if u := p.Unsafe; u == nil || !slices.Equal(u.Later, []string{"refund"}) {
 		t.Errorf("unsafe: %+v", u)
 	}
 	if !slices.Equal(p.Handled, []string{"a"}) || !slices.Equal(p.FailedChildren, []string{"b"}) {

@@ -130,4 +130,5 @@ func FuzzEntries(f *testing.F) {
 type noChildren struct{}
 
 func (noChildren) SubmittedAfter(AwaitedFailure, map[string]uint64) bool { return false }
+func (noChildren) IsCleanup(string) bool                                 { return false }
 func (noChildren) Exists(string) bool                                    { return false }
