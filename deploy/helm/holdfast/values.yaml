@@ -29,7 +29,7 @@ nodes:
 
 backup:
   # If you keep backups for longer, also raise valueStore.grace and relay.stepGrace. The chart
-  # enforces this for hourly, daily and weekly schedules, and warns for those like "*/5 * * * *".
+  # enforces this, but counts a list or range of days, such as "0 3 * * 1-5", as every day.
   # A disaster loses all writes since the last backup: see docs/operations/backup-and-restore.md.
   schedule: "15 * * * *"
   keep: 48

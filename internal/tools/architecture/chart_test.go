@@ -136,12 +136,12 @@ func TestChart_RejectsMistakes(t *testing.T) {
 	}
 }
 
-// Released charts render all of these values, so none may fail. The shortest grace period is 72h.
-func TestChart_WarnsIfFrequentBackupsOutliveValues(t *testing.T) {
+// The shortest grace period is 72h.
+func TestChart_RejectsBackupsThatOutliveValues(t *testing.T) {
 	for _, test := range []struct {
 		schedule string
 		keep     int
-		// age is that of the oldest backup, or empty if there must be no warning.
+		// age is that of the oldest backup, or empty if there must be no error.
 		age string
 	}{
 		{"*/5 * * * *", 852, ""},
@@ -153,20 +153,26 @@ func TestChart_WarnsIfFrequentBackupsOutliveValues(t *testing.T) {
 		{"2/15 * * * *", 320, "80h"},
 		{"0-20/10,20,40 * * * *", 320, "80h"},
 		{"*/0 * * * *", 9000, ""},
-		{"*/5 9-17 * * *", 9000, ""},
+		{"0 */6 * * *", 11, ""},
+		{"0 */6 * * *", 48, "288h"},
+		{"30  2,14 ? * *", 6, "72h"},
+		{"*/5 9-17 * * *", 324, "72h"},
+		{"0 3 * * 1-5", 4, "96h"},
+		{"0 3 * * SUN", 1, "168h"},
+		{"@hourly", 71, ""},
+		{"@daily", 3, "72h"},
+		{"@weekly", 2, "336h"},
+		{"@monthly", 1, "672h"},
 	} {
 		manifest, stderr := renderChart(t, fmt.Sprintf("backup.schedule=%q,backup.keep=%d", test.schedule, test.keep))
-		if manifest == "" {
-			t.Fatalf("%+v: %s", test, stderr)
+		if (manifest == "") != (test.age != "") {
+			t.Errorf("%+v: got the error %q", test, stderr)
+			continue
 		}
-		notes := parseManifest(t, manifest)["ConfigMap/notes.data.text"].(string)
 		for _, setting := range []string{"valueStore.grace", "relay.stepGrace"} {
-			if strings.Contains(notes, "raise "+setting+" above "+test.age) != (test.age != "") {
-				t.Errorf("%+v: the notes are wrong about %s:\n%s", test, setting, notes)
+			if test.age != "" && !strings.Contains(stderr, "raise "+setting+" above "+test.age) {
+				t.Errorf("%+v: the error is wrong about %s: %s", test, setting, stderr)
 			}
-		}
-		if warns := strings.Contains(manifest, "# WARNING: backups would outlive"); warns != (test.age != "") {
-			t.Errorf("%+v: the CronJob has a warning: %v", test, warns)
 		}
 	}
 }

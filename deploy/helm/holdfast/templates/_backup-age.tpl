@@ -18,22 +18,32 @@
 {{- uniq $problems | join "; " }}
 {{- end }}
 
-{{/*
-The same for a schedule that runs several times an hour. This is only a warning, because released
-charts accept such values, and an upgrade must not fail.
-*/}}
-{{- define "holdfast.backupWarning" }}
-{{- $minutes := list }}
-{{- if regexMatch `^((\*|\d\d?(-\d\d?)?)(/\d\d?)?[, ])+\* \* \* \*$` .Values.backup.schedule }}
-{{- range trimSuffix " * * * *" .Values.backup.schedule | replace "*" "0-59" | splitList "," }}
+{{/* Counts the values that a .field of a cron expression selects from 0 to .last. */}}
+{{- define "holdfast.cronValues" }}
+{{- $values := list }}
+{{- range replace "*" (print "0-" .last) .field | splitList "," }}
 {{- $first := regexFind `^\d+` . }}
-{{- $last := regexFind `-\d+` . | trimPrefix "-" | default (ternary "59" $first (contains "/" .)) }}
+{{- $last := regexFind `-\d+` . | trimPrefix "-" | default (ternary $.last $first (contains "/" .)) }}
 {{- $step := regexFind `/\d+` . | trimPrefix "/" | default "1" }}
-{{- $minutes = concat $minutes (untilStep (atoi $first) (atoi $last | add1 | int) (atoi $step)) }}
+{{- $values = concat $values (untilStep (atoi $first) (atoi $last | add1 | int) (atoi $step)) }}
 {{- end }}
+{{- uniq $values | len }}
 {{- end }}
-{{- if $minutes }}
-{{- $hours := divf .Values.backup.keep (uniq $minutes | len) | ceil | int }}
-{{- include "holdfast.shortGrace" (dict "values" .Values "hours" $hours) }}
+
+{{/*
+The hours in which .schedule saves .keep backups, or empty if Kubernetes has to judge the schedule.
+A list or range of days counts as every day, so the result may be too low, but never too high.
+*/}}
+{{- define "holdfast.backupHours" }}
+{{- $macros := dict "@hourly" "0 * * * *" "@daily" "0 0 * * *" "@midnight" "0 0 * * *" "@weekly" "0 0 * * 0" "@monthly" "0 0 1 * *" }}
+{{- $fields := regexFindAll `\S+` (get $macros .schedule | default .schedule | replace "?" "*") -1 }}
+{{- if eq (len $fields) 5 }}
+{{- $minutes := include "holdfast.cronValues" (dict "field" (index $fields 0) "last" "59") }}
+{{- $hours := include "holdfast.cronValues" (dict "field" (index $fields 1) "last" "23") }}
+{{- $days := slice $fields 2 | join " " }}
+{{- $daysApart := regexMatch `^\* \* \w+$` $days | ternary 7 (regexMatch `^\d+ \* \*$` $days | ternary 28 1) }}
+{{- if mul $minutes $hours }}
+{{- divf (mul .keep $daysApart 24) (mul $minutes $hours) | ceil | int }}
+{{- end }}
 {{- end }}
 {{- end }}

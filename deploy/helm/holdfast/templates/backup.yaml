@@ -17,10 +17,6 @@ kind: CronJob
 metadata:
   name: holdfast-backup
 spec:
-  {{- /* "helm template" does not print the notes. */}}
-  {{- with include "holdfast.backupWarning" . }}
-  # WARNING: {{ . }}
-  {{- end }}
   schedule: {{ quote .Values.backup.schedule }}
   concurrencyPolicy: Forbid
   jobTemplate:
