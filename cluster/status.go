@@ -121,6 +121,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	// Without a leader, this node may not have applied the entries that set the rules.
 	if status.Leader != "" {
 		n.replica.machine.Read(func(v fsm.View) { checker.Retention(v.Retention()) })
+		n.replica.machine.Read(func(v fsm.View) { checker.LockDelay(v.LockDelay("")) })
 	}
 	// Without a leader no relay can report, which is not its fault.
 	if seesOutboxes(caller) && status.Leader != "" {

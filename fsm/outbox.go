@@ -167,7 +167,7 @@ func (s *state) textOfOutbox(code registry.Code, f *registry.Fields) string {
 		return fmt.Sprintf("the caller's token does not name the outbox `%s`", name)
 	case code == registry.CodeAlreadyExists && o != nil && o.unconfirmed() > 0:
 		return fmt.Sprintf("the outbox `%s` belongs to another database, %s, and cannot be adopted while that may still have %d delivered rows: "+
-			"let its relay finish, or use `holdfast outbox drop` if it will never be used again", name, o.Description, o.unconfirmed())
+			"let its relay finish, or use `holdfast outbox drop --force` if it will never be used again", name, o.Description, o.unconfirmed())
 	case code == registry.CodeAlreadyExists && o != nil:
 		return fmt.Sprintf("the outbox `%s` belongs to another database, %s", name, o.Description)
 	case code == registry.CodeBusy && o != nil:

@@ -177,8 +177,8 @@ type Finding struct {
 	Severity string `json:"severity"`
 	// Check names the health check: leader, quorum, member, clock, disk, lag, certificate, token,
 	// version, format, memory, backup, history, alarm, workers, archive, outbox, value_store, pause,
-	// hold, once, budget, retention, erasure, distance or standby. These names are stable, whereas Text
-	// and Advice may change.
+	// hold, lock_delay, once, budget, retention, erasure, distance or standby. These names are stable,
+	// whereas Text and Advice may change.
 	Check string `json:"check"`
 	// Node is empty if the finding concerns the whole cluster.
 	Node string `json:"node,omitempty"`

@@ -158,7 +158,7 @@ func TestPreviousRelease_CLIWorksWithTodaysNode(t *testing.T) {
 		t.Errorf("the backup has %+v, the released CLI reports %+v, and today's %+v", want, old, today)
 	}
 	recoverFrom := func(binary string) error {
-		_, err := n.run(t, binary, "recover", "--data-dir", filepath.Join(t.TempDir(), "n1"), "--peers", "n1="+n.addr, "--from-backup", wrapped, "--yes")
+		_, err := n.run(t, binary, "recover", "--data-dir", filepath.Join(t.TempDir(), "n1"), "--peers", "n1="+n.addr, "--from-backup", wrapped, "--yes", "--force")
 		return err
 	}
 	if err := recoverFrom(binary); err != nil {

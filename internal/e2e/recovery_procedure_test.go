@@ -250,6 +250,10 @@ func (r *regions) recoverCluster(flags ...string) {
 	started := time.Now()
 	noError(r.T, n.Start())
 	r.insist(operator, "cluster", "status", "--verify")
+	const delayNotice = "no lock is granted until"
+	if status := operator.must("cluster", "status"); !strings.Contains(status, delayNotice) && time.Since(started) < lockDelay {
+		r.Errorf("the status does not mention the delay of locks:\n%s", status)
+	}
 
 	r.members = []*localcluster.Node{n}
 	ctx, cancel := context.WithTimeout(r.Context(), heldLockTTL+nodetest.Patience)
@@ -275,6 +279,9 @@ func (r *regions) recoverCluster(flags ...string) {
 		r.members = append(r.members, node)
 	}
 	waiters.Wait()
+	if status := operator.must("cluster", "status"); strings.Contains(status, delayNotice) {
+		r.Errorf("the status still mentions the delay of locks:\n%s", status)
+	}
 }
 
 // resumeJobs starts the applications, lifts the hold, and waits for the jobs of the old cluster.

@@ -292,6 +292,15 @@ func (c *Checker) alarm(m *registry.MemberStatus) {
 	c.add(severity, "alarm", m.ID, fmt.Sprintf("raised the %s alarm %s, most recently at %s", m.Alarm.Watchdog, times, at.Format(time.DateTime+" UTC")), m.Alarm.Text)
 }
 
+// LockDelay reports until when a recovered cluster grants no lock. delay is nil if it grants them.
+func (c *Checker) LockDelay(delay *registry.ProcessLease) {
+	if delay != nil {
+		until := time.UnixMilli(int64(delay.ExpiresAtMs)).UTC().Format(time.DateTime + " UTC")
+		c.add(registry.SeverityNotice, "lock_delay", "", "no lock is granted until "+until+", because clients of the lost cluster may still hold some",
+			"wait; a lock that was held stays blocked until its TTL has passed: holdfast lock list")
+	}
+}
+
 // maxPauseFindings limits the number of paused keys that are reported individually.
 const maxPauseFindings = 10
 

@@ -37,8 +37,9 @@ func TestLimitSet_CountsFailingSteps(t *testing.T) {
 		{"limit set api/b --unit-rate tokens=1/1h --dry-run --output json", `^\{"failing_steps":1\}$`},
 		{"limit set api/a --unit-rate calls=1/1h --dry-run", `^0 waiting steps`},
 		{"limit set api/a --concurrency 1 --dry-run", `^0 waiting steps`},
+		{"limit set api/ --each --unit-rate tokens=50/1h", `1 waiting step would fail .* nothing was changed.* --force`},
 		{"limit list api/a", `tokens 90 of 100/1h`},
-		{"limit set api/ --each --unit-rate tokens=50/1h", `1 waiting step will fail .* front of the queue`},
+		{"limit set api/ --each --unit-rate tokens=50/1h --force", `50/1h`},
 	} {
 		d.shows(t, step[0], step[1])
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -194,4 +195,24 @@ func TestRecover_FromBackupAfterTotalLoss(t *testing.T) {
 		s.check(d.claim(t.Context(), c, id))
 	}
 	t.Logf("%d processes restored, %d came after the backup, %d fencing tokens, in %v", len(there), lost, len(d.tokens), time.Since(began).Round(time.Millisecond))
+}
+
+func TestRecover_ABackupIsNotRestoredBesideItsCluster(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	addr, backup := s.cluster.Node(0).Addr, filepath.Join(t.TempDir(), "state.hfs")
+	s.must("backup", "save", backup)
+	restore := func(flags ...string) outcome {
+		return s.run(append([]string{"recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes"}, flags...)...)
+	}
+	if got := restore(); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "still running at "+addr) || !strings.Contains(got.stderr, "drill") {
+		t.Errorf("beside the cluster: %+v", got)
+	}
+	got := restore("--force")
+	if got.code != cmdline.ExitOK || !strings.Contains(got.stdout, `"may_be_running":["`+addr+`"]`) || !strings.Contains(got.stderr, `"level":"WARN"`) {
+		t.Errorf("with --force: %+v", got)
+	}
+	if got := restore("--addrs", nodetest.FreeAddrs(t, 1)[0]); got.code != cmdline.ExitOK || got.stderr != "" {
+		t.Errorf("a drill with an address of its own: %+v", got)
+	}
 }

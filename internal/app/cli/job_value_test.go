@@ -90,7 +90,7 @@ func TestJobValue_LargeValues(t *testing.T) {
 	complete := filepath.Join(backups, "holdfast-20200101T000000Z.hfs")
 	prints("6 included", "backup", "save", complete, "--output", "text")
 	restore := func(backup, dataDir string) *valueCheck {
-		return decode[recovered](t, s.must("recover", "--data-dir", dataDir, "--peers", "n1="+s.cluster.Node(0).Addr, "--from-backup", backup, "--yes")).Values
+		return decode[recovered](t, s.must("recover", "--data-dir", dataDir, "--peers", "n1="+s.cluster.Node(0).Addr, "--from-backup", backup, "--yes", "--force")).Values
 	}
 	objects, err := filepath.Glob(filepath.Join(store, "[0-9a-f]*", "*"))
 	s.check(err)
@@ -140,7 +140,7 @@ func TestValueStoreCopy_DirectoryToBucket(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "state.hfs")
 	s.must("backup", "save", backup)
 	restore := func() outcome {
-		return s.run("recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes", "--value-store", bucket.Location)
+		return s.run("recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes", "--force", "--value-store", bucket.Location)
 	}
 	if got := restore(); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "no cluster was created") {
 		t.Errorf("a restore of included values to an unreachable bucket: %+v", got)

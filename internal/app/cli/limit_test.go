@@ -44,7 +44,7 @@ func TestLimitCommands(t *testing.T) {
 		{"limit set api --rate none", `api 2 2 - - `},
 		{"limit remove api", `api 2 - - - 0 - no limit, no pause$`},
 		{"limit remove apl", `nothing was changed: apl has no limit of its own`},
-		{"limit remove apl --output json", `\}$`},
+		{"limit remove apl --output json", `"level":"WARN","msg":"nothing was changed: apl .*\}$`},
 		{"queue resume extrenal", `nothing was changed: kind/extrenal has no pause of its own`},
 		{"limit list kind/", `kind/external 2 `},
 		{"limit set api --rate 600", `--rate.*600/1m`},
@@ -57,6 +57,21 @@ func TestLimitCommands(t *testing.T) {
 		{register + "three", `bytes in unfinished jobs, and its share is 1500`},
 		{"limit set api --unfinished 0", `--unfinished.*at least 1, or none`},
 		{"limit set api --bytes 1GB", `--bytes.*write 1GiB`},
+	} {
+		d.shows(t, step[0], step[1])
+	}
+}
+
+func TestProcessUpdate_LimitKeysKeepAJobHeld(t *testing.T) {
+	d := newDesk(t)
+	d.must("limit", "pause", "holdfast:hold")
+	d.must("job", "submit", "pay", "--id", "j", "--limit-keys", "old,holdfast:hold")
+	for _, step := range [][2]string{
+		{"process update j --limit-keys new --priority 1", `limit keys new, holdfast:hold`},
+		{"process update j --limit-keys=", `limit keys holdfast:hold`},
+		{"lease next --owner me", `nothing is ready`},
+		{"job release --held j", `id j`},
+		{"process update j --limit-keys new", `limit keys new$`},
 	} {
 		d.shows(t, step[0], step[1])
 	}

@@ -46,6 +46,7 @@ func TestOutboxCommands(t *testing.T) {
 	expect(cmdline.ExitBusy, "stop all its relays", "outbox", "drop", "shop", "--yes")
 	d.nowMs += 5000
 	expect(cmdline.ExitOK, "reported 5s ago", "outbox", "status")
-	expect(cmdline.ExitOK, "1 unconfirmed receipt", "outbox", "drop", "shop", "--yes")
+	expect(cmdline.ExitError, "1 unconfirmed receipt", "outbox", "drop", "shop", "--yes")
+	expect(cmdline.ExitOK, "dropped outbox shop", "outbox", "drop", "shop", "--yes", "--force")
 	expect(cmdline.ExitOK, "there is no outbox shop", "outbox", "drop", "shop", "--yes")
 }

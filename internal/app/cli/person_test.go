@@ -67,7 +67,7 @@ func TestPerson(t *testing.T) {
 	// A restore lists the tokens that an operator must create again.
 	backup := filepath.Join(t.TempDir(), "state.hfs")
 	s.must("backup", "save", backup)
-	if out := s.must("recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes"); strings.Contains(out, "ann@") {
+	if out := s.must("recover", "--data-dir", t.TempDir(), "--peers", "n1=127.0.0.1:1", "--from-backup", backup, "--yes", "--force"); strings.Contains(out, "ann@") {
 		t.Errorf("recover prints %s", out)
 	}
 

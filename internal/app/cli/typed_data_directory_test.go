@@ -33,6 +33,9 @@ func TestSettings_TypoIsKeptForExistingData(t *testing.T) {
 		if got.code != cmdline.ExitOK || strings.Count(got.stderr, "setting looks mistyped") != 4 || !strings.Contains(got.stderr, "move that directory") {
 			t.Errorf("%q with data: exit code %d, stderr %q", dir, got.code, got.stderr)
 		}
+		if got := d.run("config", "show", "--output", "json"); strings.Count(got.stderr, `"level":"WARN"`) != 4 {
+			t.Errorf("%q with --output json: stderr %q", dir, got.stderr)
+		}
 		if got := served(t, d); got.DataDir != dir || got.ID != "${ID}" {
 			t.Errorf("%q: node %q starts in %q", dir, got.ID, got.DataDir)
 		}

@@ -94,7 +94,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.Var(&s.uploadQuota, "upload-quota", "maximum `bytes` of large values that one caller has uploaded and no job has used yet")
 	s.stepValueThreshold = registry.MaxJSONBytes
 	flags.Var(&s.stepValueThreshold, "step-value-threshold", "store step results of more than this many `bytes` in the value store instead of in memory, from 4KiB to 1MiB. "+
-		"Backups then need the store")
+		"With --value-store, backups then need that store")
 	flags.DurationVar(&s.config.StreamRetention, "stream-retention", cluster.DefaultStreamRetention, "how long output streams are retained after their job has finished")
 	flags.StringVar(&s.streamOrigins, "stream-origins", "", OriginsUsage)
 

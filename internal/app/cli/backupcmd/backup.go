@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -161,7 +160,7 @@ saved as FILE.incomplete, and the exit code is 1.`,
 		if keep > 0 {
 			lost, err := rotate(file, &summary, int(min(keep, maxKept)))
 			for _, retained := range lost {
-				g.term.Log(slog.LevelWarn).Logger().Warn("the last backup of an earlier cluster is retained: restore it if this cluster has replaced a lost one, and otherwise delete that cluster's backups", "file", retained)
+				g.term.Warn("the last backup of an earlier cluster is retained, as %s: restore it if this cluster has replaced a lost one, and otherwise delete that cluster's backups", retained)
 			}
 			if err != nil {
 				return fmt.Errorf("the backup was saved, but removing older backups failed: %w", err)

@@ -43,9 +43,9 @@ the old nodes can still be started with their data, start them instead: that los
 
 Stop all nodes of the old cluster first. If several data directories survive, compare them
 with "holdfast inspect" and use the one with the highest last term, then last index.
-Recovery from a data directory fails if the address of an old member accepts connections,
-unless a node of another cluster responds there. It cannot detect a member that is cut off.
-A backup has no addresses, so a restore cannot check for old members.
+The command fails if an old member's address, or one in --addrs or HOLDFAST_ADDRS, accepts
+connections, unless a node of another cluster responds there. It cannot detect a member that
+is cut off. A backup has no addresses, so a restore checks only those that you give.
 
 The command shows what it found and asks for confirmation. Afterwards, start the node as
 usual, and add others with empty data directories using "holdfast cluster add". No lease
@@ -119,7 +119,7 @@ type recovered struct {
 	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
 	// Values is nil if the state has no large values.
 	Values *valueCheck `json:"values,omitempty"`
-	// MayBeRunning has the IDs of the old members that only --force has let pass.
+	// MayBeRunning has the IDs or addresses of the old members that only --force has let pass.
 	MayBeRunning []string `json:"may_be_running,omitempty"`
 	pendingWork
 }
@@ -163,7 +163,7 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 		return refuse(err)
 	}
 	defer old.Close()
-	mayBeRunning, err := g.checkOthersGone(ctx, old.Source, f.force)
+	mayBeRunning, err := g.checkOthersGone(ctx, old.ClusterID, g.suspects(old.Source), f.force)
 	if err != nil {
 		return err
 	}

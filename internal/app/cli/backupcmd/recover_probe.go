@@ -1,8 +1,10 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"net"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-registry/holdfast/cluster"
@@ -18,38 +20,53 @@ type probeResult struct {
 	doubt error
 }
 
-// checkOthersGone returns an error if another member of the old cluster is or may be running, because the
-// cluster may still work, or that node may have more data. With force, it returns the IDs of those members.
-func (g *group) checkOthersGone(ctx context.Context, dataDir *cluster.Folder, force bool) (mayBeRunning []string, err error) {
-	if dataDir == nil {
-		return nil, nil // a backup does not have the addresses of its nodes
+// suspects returns where the old cluster may be running: at the other members of a data directory, and at
+// the addresses that the user has given, whose IDs are unknown. dataDir is nil for a backup.
+func (g *group) suspects(dataDir *cluster.Folder) (members []cluster.FolderMember) {
+	if dataDir != nil {
+		members = slices.DeleteFunc(slices.Clone(dataDir.Members), func(m cluster.FolderMember) bool { return m.ID == dataDir.NodeID })
 	}
-	// The probes run concurrently, so that silent members do not add up their timeouts.
-	results := make([]probeResult, len(dataDir.Members))
-	var probes sync.WaitGroup
-	for i, m := range dataDir.Members {
-		if m.ID != dataDir.NodeID {
-			probes.Go(func() { results[i] = g.probe(ctx, m.Addr, dataDir.ClusterID) })
+	for _, addr := range g.conn.Addrs {
+		if !g.conn.FallsBack && !slices.ContainsFunc(members, func(m cluster.FolderMember) bool { return m.Addr == addr }) {
+			members = append(members, cluster.FolderMember{Addr: addr})
 		}
 	}
+	return members
+}
+
+// checkOthersGone returns an error if a member of the old cluster is or may be running, because the
+// cluster may still work, or that node may have more data. With force, it returns the IDs of those members,
+// or else their addresses.
+func (g *group) checkOthersGone(ctx context.Context, clusterID string, members []cluster.FolderMember, force bool) (mayBeRunning []string, err error) {
+	// The probes run concurrently, so that silent members do not add up their timeouts.
+	results := make([]probeResult, len(members))
+	var probes sync.WaitGroup
+	for i, m := range members {
+		probes.Go(func() { results[i] = g.probe(ctx, m.Addr, clusterID) })
+	}
 	probes.Wait()
-	for i, m := range dataDir.Members {
+	for i, m := range members {
+		node := "a node"
+		if m.ID != "" {
+			node = "node " + m.ID
+		}
 		switch result := results[i]; {
 		case result.running && !force:
 			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
-				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
+				"%s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`. "+
+					"For a drill with a backup, set HOLDFAST_ADDRS to the drill's own addresses", node, m.Addr)
 		case result.doubt != nil && !force:
 			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
-				"node %s of this cluster may still be running, because %s accepts connections; nothing was changed. Stop that node, or pass --force if something else listens there. "+
-					"With TLS, the check needs --tls-ca, and an operator's certificate or a token. The request for the status failed: %v", m.ID, m.Addr, result.doubt)
+				"%s of this cluster may still be running, because %s accepts connections; nothing was changed. Stop that node, or pass --force if something else listens there. "+
+					"With TLS, the check needs --tls-ca, and an operator's certificate or a token. The request for the status failed: %v", node, m.Addr, result.doubt)
 		case result.running:
-			g.term.Notice("warning: node %s is still running at %s. Stop that node before you start this one, or two clusters will grant leases", m.ID, m.Addr)
+			g.term.Warn("%s is still running at %s. Stop that node before you start this one, or two clusters will grant leases", node, m.Addr)
 		case result.doubt != nil:
-			g.term.Notice("warning: node %s may still be running at %s. If so, stop that node before you start this one, or two clusters will grant leases", m.ID, m.Addr)
+			g.term.Warn("%s may still be running at %s. If so, stop that node before you start this one, or two clusters will grant leases", node, m.Addr)
 		default:
 			continue
 		}
-		mayBeRunning = append(mayBeRunning, m.ID)
+		mayBeRunning = append(mayBeRunning, cmp.Or(m.ID, m.Addr))
 	}
 	return mayBeRunning, nil
 }

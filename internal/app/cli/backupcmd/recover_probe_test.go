@@ -68,7 +68,7 @@ func TestCheckOthersGone_FindsEveryRunningMember(t *testing.T) {
 				}
 				env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
 				g := &group{conn: remote.NewConnector(nil, env, dial)}
-				_, err := g.checkOthersGone(t.Context(), folder, false)
+				_, err := g.checkOthersGone(t.Context(), "old", g.suspects(folder), false)
 				if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
 					t.Errorf("got %v, want %q", err, test.want)
 				}
@@ -94,11 +94,11 @@ func TestCheckOthersGone_AMemberThatGivesNoStatusNeedsForce(t *testing.T) {
 	term := &ui.Terminal{Stderr: &stderr, Format: ui.FormatText}
 	env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
 	g := &group{term: term, conn: remote.NewConnector(term, env, dial)}
-	_, err = g.checkOthersGone(t.Context(), folder, false)
+	_, err = g.checkOthersGone(t.Context(), "old", g.suspects(folder), false)
 	if err == nil || !strings.Contains(err.Error(), "node n1 of this cluster may still be running") || !strings.Contains(err.Error(), "wrong credentials") {
 		t.Fatalf("without --force: %v", err)
 	}
-	mayBeRunning, err := g.checkOthersGone(t.Context(), folder, true)
+	mayBeRunning, err := g.checkOthersGone(t.Context(), "old", g.suspects(folder), true)
 	if err != nil || !slices.Equal(mayBeRunning, []string{"n1"}) {
 		t.Fatalf("got %q and %v, want only n1", mayBeRunning, err)
 	}
@@ -117,12 +117,24 @@ func TestCheckOthersGone_WarnsOfARunningMemberDespiteForce(t *testing.T) {
 	term := &ui.Terminal{Stderr: &stderr, Format: ui.FormatText}
 	env := &cmdline.Environment{Lookup: func(string) (string, bool) { return "", false }}
 	g := &group{term: term, conn: remote.NewConnector(term, env, dial)}
-	mayBeRunning, err := g.checkOthersGone(t.Context(), folder, true)
+	mayBeRunning, err := g.checkOthersGone(t.Context(), "old", g.suspects(folder), true)
 	if err != nil || !slices.Equal(mayBeRunning, []string{"n1"}) {
 		t.Fatalf("got %q and %v, want only n1", mayBeRunning, err)
 	}
 	if got := stderr.String(); !strings.Contains(got, "node n1 is still running") {
 		t.Errorf("the warnings are %q", got)
+	}
+}
+
+func TestSuspects_OnlyGivenAddressesAreAdded(t *testing.T) {
+	folder := &cluster.Folder{NodeID: "n1", Members: []cluster.FolderMember{{ID: "n1", Addr: "a"}, {ID: "n2", Addr: "b"}}}
+	g := &group{conn: &remote.Connector{Addrs: []string{"b", "c"}}}
+	if got := g.suspects(folder); !slices.Equal(got, []cluster.FolderMember{{ID: "n2", Addr: "b"}, {Addr: "c"}}) {
+		t.Errorf("with given addresses: %+v", got)
+	}
+	g.conn.FallsBack = true
+	if got := g.suspects(nil); len(got) > 0 {
+		t.Errorf("with a backup and the default addresses: %+v", got)
 	}
 }
 

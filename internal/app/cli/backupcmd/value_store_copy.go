@@ -212,13 +212,13 @@ func (g *group) valuesToCopy(ctx context.Context, from valuestore.Store) (map[st
 	}
 	all := len(sizes)
 	if all == 0 { // not an error, since a scheduled copy may run before the first large value
-		g.term.Notice("warning: %s has no values; unless the cluster has none, check that this is the nodes' --value-store", from)
+		g.term.Warn("%s has no values; unless the cluster has none, check that this is the nodes' --value-store", from)
 	}
 	maps.DeleteFunc(sizes, func(key string, _ int64) bool { return !valueKey.MatchString(key) })
 	if others := all - len(sizes); others > 0 && len(sizes) == 0 {
 		return nil, fmt.Errorf("%s has %s, but no values: name the nodes' --value-store, by default DATA-DIR/values", from, ui.Count(others, "file"))
 	} else if others > 0 {
-		g.term.Notice("ignoring %s not named like values", ui.Count(others, "file"))
+		g.term.Warn("ignoring %s not named like values", ui.Count(others, "file"))
 	}
 	return sizes, nil
 }

@@ -73,7 +73,7 @@ func seconds(ms uint64) time.Duration {
 }
 
 func (g *group) drop() *cobra.Command {
-	var yes bool
+	var yes, force bool
 	cmd := &cobra.Command{
 		Use:   "drop NAME",
 		Short: "Remove an outbox from the cluster",
@@ -82,12 +82,13 @@ first: the command exits with 3 while one holds the lease. The database and the 
 changed.
 
 An unconfirmed receipt belongs to a row that has been delivered, but may still be in the database.
-Without the receipt, a later relay would deliver that row again. To confirm the receipts, run the
-relay once more, and stop it with SIGTERM.`,
+Without the receipt, a later relay would deliver that row again, so the command fails unless you
+pass --force. To confirm the receipts, run the relay once more, and stop it with SIGTERM.`,
 		Example: "  holdfast outbox drop shop\n  holdfast outbox drop shop --yes",
 		Args:    cmdline.One("outbox name"),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&force, "force", false, "discard unconfirmed receipts, if no relay will use the database again")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := rules.ValidateOutboxName("NAME", args[0]); err != nil {
 			return cmdline.BadFlag("NAME", err)
@@ -108,8 +109,10 @@ relay once more, and stop it with SIGTERM.`,
 			return registry.Errorf(registry.CodeBusy, registry.Fields{Field: FieldOutbox, Detail: o.Name},
 				"the relay %s holds the lease of the outbox `%s`: stop all its relays first", o.Holder, o.Name)
 		}
-		if o.Unconfirmed > 0 {
-			g.term.Notice("warning: the outbox has %s: a later relay may deliver those rows again", ui.Count(int(o.Unconfirmed), "unconfirmed receipt"))
+		if o.Unconfirmed > 0 && !force {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
+				"the outbox `%s` has %s, without which a later relay may deliver rows twice: run its relay once more and stop it with SIGTERM, or pass --force if no relay will use the database again",
+				o.Name, ui.Count(int(o.Unconfirmed), "unconfirmed receipt"))
 		}
 		if !yes {
 			question := ui.OneLine(fmt.Sprintf("Drop the outbox %s of %s? Type yes to confirm: ", o.Name, o.Description))

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
-// Remark prints a line on stderr, except with --output json, whose callers parse stderr.
+// Remark prints a line on stderr, except with --output json, whose callers parse stderr. For anything
+// that may be wrong, use [Terminal.Warn].
 func (term *Terminal) Remark(text string) {
 	if term.Format == FormatText {
 		fmt.Fprintln(term.Stderr, OneLine(text))

@@ -153,9 +153,11 @@ func (term *Terminal) Log(byDefault slog.Level) *node.Log {
 
 // WarnOfSetting logs a setting that looks mistyped, but that a node with data depends on.
 func (term *Terminal) WarnOfSetting(cmd *cobra.Command, problem *registry.Error) {
-	// With --output json, callers of other commands parse stderr as a single object.
-	if term.Format == FormatText || cmd.Name() == "serve" {
-		term.Log(slog.LevelWarn).Logger().Warn("setting looks mistyped; using it as written", "problem", problem.Message)
+	const text = "setting looks mistyped; using it as written"
+	if cmd.Name() == "serve" {
+		term.Log(slog.LevelWarn).Logger().Warn(text, "problem", problem.Message)
+	} else {
+		term.Warn("%s: %s", text, problem.Message)
 	}
 }
 
