@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -81,6 +83,11 @@ func (s *state) holdAll() {
 		}
 		p := new(*old)
 		s.amend(p, func(r *registry.ProcessRegistration) { r.LimitKeys = rules.WithHold(r.LimitKeys) })
+		if p.common.Disposition == registry.OwnerBound && p.firstStarted != nil && !p.ended() {
+			// The owner may have finished the job before it exited, so its death is no reason for a sweep to abandon the job.
+			p.firstStarted = new(*p.firstStarted)
+			p.firstStarted.Owner.Liveness = registry.LeaseOwnerLiveness{}
+		}
 		if p.inbox != nil {
 			held := *p.inbox
 			held.Successor.Registration.LimitKeys = rules.WithHold(held.Successor.Registration.LimitKeys)
@@ -94,6 +101,12 @@ func (s *state) holdAll() {
 func (v View) Holds() bool {
 	row := v.state.lines.row(registry.LimitTarget{Key: rules.HoldKey})
 	return row.Paused != nil && row.PauseEndMs == 0
+}
+
+// awaitsOperator reports whether the leader must not abandon a job yet. The lost cluster may have completed
+// the job, whose failure handler would then undo work that has succeeded.
+func (v View) awaitsOperator(p *process) bool {
+	return p.lostWhileNeeded() && v.Holds() && slices.Contains(p.limitKeys(), rules.HoldKey)
 }
 
 // recoveredAtMs returns when a recovered cluster elected its first leader, or 0 in another cluster.

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -74,6 +75,40 @@ func TestOnlyAJobWithNewKeysLooksForALostRun(t *testing.T) {
 			want(t, id, status.RestoredFromMs, expected)
 		})
 	}
+}
+
+// The lost cluster may have completed such a job, so its failure handler would undo work that has succeeded.
+func TestRecovery_AbandonsNoAtMostOnceJobDuringTheHold(t *testing.T) {
+	r := newRig(t)
+	r.must(&RaiseFormat{Format: NewestFormat})
+	worker := owner("w", "1")
+	worker.Liveness = registry.LeaseOwnerLiveness{Kind: registry.LivenessLocalProcess, HostID: "h", BootID: "b", PID: 7, ProcessStart: "1"}
+	for _, id := range []string{"held", "released"} {
+		job := work(id, "charge", registry.OwnerBound)
+		job.Registration.OnFailure = "undo"
+		r.must(job)
+		r.must(&ClaimProcessLease{ProcessID: id, Owner: worker, TTLMs: 10_000, LeaseToken: id})
+		r.must(&RecordFirstStarted{ProcessID: id, Started: registry.ProcessStarted{Owner: worker}})
+	}
+	r = r.recovered()
+	abandons := func(expected string) {
+		t.Helper()
+		r.m.Read(func(v View) {
+			var ids []string
+			for _, record := range v.Exhausted(10) {
+				ids = append(ids, record.ID)
+			}
+			want(t, "the jobs that the leader abandons", strings.Join(ids, " "), expected)
+			_, dueMs := v.NeedsTime()
+			want(t, "the leader writes at once", dueMs == 0, expected != "")
+		})
+	}
+	abandons("")
+	want(t, "the liveness by which a sweep would abandon the job", r.record("held").FirstStarted.Owner.Liveness, registry.LeaseOwnerLiveness{})
+	r.must(&UpdateProcess{ProcessID: "released", LimitKeys: &registry.LimitKeys{}})
+	abandons("released")
+	r.liftHold()
+	abandons("held released")
 }
 
 func (r *rig) liftHold() { r.must(&PauseLimit{Target: registry.LimitTarget{Key: rules.HoldKey}}) }

@@ -354,7 +354,7 @@ func (v View) NeedsClockOnly() bool {
 // canceled or deleted, or sub-queues or waiting steps must be reviewed.
 func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	s := v.state
-	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil || s.lines.permits.opened.Len() > 0 || s.trees.stopping.Len() > 0 || v.HasOrphans() {
+	if len(v.Exhausted(1)) > 0 || s.lines.cursor != nil || s.lines.permits.opened.Len() > 0 || s.trees.stopping.Len() > 0 || v.HasOrphans() {
 		return true, 0
 	}
 	if dueMs = s.lines.dueMs(); dueMs != never {

@@ -308,8 +308,9 @@ func (v View) Exhausted(limit int) []*registry.ProcessRecord {
 	var records []*registry.ProcessRecord
 	v.state.queue.exhausted.Scan(func(id string) bool {
 		p, _ := v.state.processes.Get(id)
-		record := p.Record()
-		records = append(records, &record)
+		if !v.awaitsOperator(p) {
+			records = append(records, new(p.Record()))
+		}
 		return len(records) < limit
 	})
 	return records

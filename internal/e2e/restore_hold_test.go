@@ -257,6 +257,31 @@ func TestRecover_HoldAfterQuorumLoss(t *testing.T) {
 	s.dispatches("new", "in a batch", "failed", "after")
 }
 
+func TestRecover_AnAtMostOnceJobWaitsForTheOperator(t *testing.T) {
+	t.Parallel()
+	s := startRestoreSite(t)
+	s.submit("charge", "paid", work.Once(), work.OnFailure("undo"))
+	s.submit("charge", "unpaid", work.Once(), work.OnFailure("undo"))
+	for _, claim := range s.dispatches("paid", "unpaid") {
+		_, err := s.client.RecordFirstStarted(t.Context(), claim.Record.ID, registry.ProcessStarted{Owner: worker}, claim.Lease.Fence())
+		s.must(err)
+	}
+	s.must(s.node.Kill())
+	s.recover("")
+
+	s.run("job cancel paid --force", "canceled")
+	s.run("job list", "unpaid")
+	s.run("limit resume " + rules.HoldKey)
+	nodetest.Eventually(t, "only the job that was not canceled has a failure handler", func() error {
+		paid, err1 := s.client.GetProcess(t.Context(), "paid")
+		unpaid, err2 := s.client.GetProcess(t.Context(), "unpaid")
+		if paid.Runs.FailureHandler != nil || unpaid.Runs.FailureHandler == nil {
+			return errors.Join(err1, err2, fmt.Errorf("the jobs are %s and %s", paid.Status.State, unpaid.Status.State))
+		}
+		return nil
+	})
+}
+
 func TestRecover_ListsRunningAndRecentJobsFirst(t *testing.T) {
 	t.Parallel()
 	s := startRestoreSite(t)
