@@ -32,6 +32,14 @@ type difference struct {
 var expectedDifferences = []difference{
 	{
 		suite: "typescript/guides",
+		step:  "the loser of a race",
+		files: []string{"examples/guides/typescript/workflow-mistakes.test.ts"},
+		replace: map[string]string{
+			`assert.equal(await laterReply(wrong), "second");`: `await assert.rejects(resultOf(wrong), { code: "invalid_step" });`,
+		},
+	},
+	{
+		suite: "typescript/guides",
 		step:  "`@opentelemetry/sdk-trace`",
 		files: []string{"examples/guides/typescript/observability.test.ts"},
 		replace: map[string]string{

@@ -80,7 +80,8 @@ function adaptSpans(tracer: otel.Tracer): void {
     const counts = spanCounts.get(workflow) ?? new Map<string, number>();
     const count = (counts.get(key) ?? 0) + 1;
     spanCounts.set(workflow, counts.set(key, count));
-    const startTime = options?.startTime ?? (workflow.replaying ? Math.min(workflow.nowMs, Date.now()) : undefined);
+    const nowMs = outsideWorkflow(() => Date.now());
+    const startTime = options?.startTime ?? (workflow.replaying ? Math.min(workflow.nowMs, nowMs) : undefined);
     const span = outsideWorkflow(() => start.call(this, name, { ...options, startTime }, inLatestAttempt(context)));
     if (!span.isRecording()) return span;
     const { key_id, lease, epoch } = workflow.job;

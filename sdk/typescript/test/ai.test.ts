@@ -86,9 +86,9 @@ test("a stream that the provider ends with an error, or without a reason, is ret
   assert.equal(text, "stop");
 });
 
-test("a job without a version takes a stream without a reason, until the model has sent one", async (t) => {
+test("a stream without a reason is retried, even in a job without a version", async (t) => {
   const f = new Fixture(t, [node()]);
-  const streams = [undefined, "first", undefined, "second", undefined, "third"].map((text) => ({
+  const streams = [undefined, "whole"].map((text) => ({
     stream: simulateReadableStream({
       chunks: [
         { type: "text-delta", id: "0", delta: text ?? "unmarked" },
@@ -98,20 +98,12 @@ test("a job without a version takes a stream without a reason, until the model h
     }),
   }));
   const doStream = () => Promise.resolve(streams.shift() as never);
-  const handler = async (run: Run, modelId: string) => {
+  const job = f.app.job(f.kind, async (run) => {
     const ai = durable(run, { stream: "out", modelSteps: { backoff: { firstMs: 1 } } });
-    return (await ai.generateText({ ...loop, model: new MockLanguageModelV4({ modelId, doStream }) })).text;
-  };
-  const lenient = f.app.job(f.kind, handler);
-  const versioned = f.app.job(`${f.kind}-versioned`, { version: 1 }, handler);
+    return (await ai.generateText({ ...loop, model: new MockLanguageModelV4({ doStream }) })).text;
+  });
   f.work();
-
-  const { id } = await lenient.submit("mock");
-  assert.equal(await lenient.result(id), "unmarked");
-  assert.match(String(await warningsOf(f.node, id)), /^incomplete_response: .* give the job a version/);
-  assert.equal(await lenient.result((await lenient.submit("mock")).id), "first");
-  assert.equal(await lenient.result((await lenient.submit("mock")).id), "second");
-  assert.equal(await versioned.result((await versioned.submit("another mock")).id), "third");
+  assert.equal(await job.result((await job.submit(null)).id), "whole");
 });
 
 test("a plain response that the provider ends with an error is retried", async (t) => {

@@ -202,3 +202,34 @@ for (const generates of [false, true]) {
     assert.deepEqual(records, generates ? [1, 1, 1, 1, 1, 1] : [2, 2, 2]);
   });
 }
+
+for (const sort of ["job", "workflow"] as const) {
+  test(`an input with a renamed field fails a ${sort} before its handler runs`, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const fields = { quantity: z.number().default(1) };
+    const define = (kind: string, input: z.ZodType<{ quantity: number }>) => {
+      const handler = (_run: unknown, { quantity }: { quantity: number }) => quantity;
+      if (sort === "job") f.app.job(kind, { input }, handler);
+      else f.app.workflow(kind, { input }, handler);
+    };
+    define(f.kind, z.object(fields));
+    define(`${f.kind}-loose`, z.looseObject(fields));
+    f.work();
+    const resultOf = async (kind: string, input: object) =>
+      f.app.result((await f.app.submit(kind, input, { attempts: 1 })).id);
+    const message = /the input has the field "count".*lacks the field "quantity".*z\.looseObject/;
+    await assert.rejects(resultOf(f.kind, { count: 12 }), { code: "handler_failed", message });
+    assert.equal(await resultOf(f.kind, { count: 12, quantity: 2 }), 2);
+    assert.equal(await resultOf(`${f.kind}-loose`, { count: 12 }), 1);
+  });
+}
+
+test("a field that is renamed fails a job in flight, unless that job has already used the default", async (t) => {
+  const quantity = z.number().default(1);
+  const schemaFor = (first: z.ZodType) => (replays: () => boolean) =>
+    z.unknown().transform((value) => (replays() ? z.object({ quantity }) : first).parse(value));
+  const renamed = await replay(t, schemaFor(z.object({ count: z.number() })), { count: 12 });
+  assert.match(renamed.report, /^handler_failed: the input has the field "count"/);
+  const accepted = await replay(t, schemaFor(z.looseObject({ quantity })), { count: 12 });
+  assert.deepEqual([accepted.report, accepted.seen.at(-1)], ["", { quantity: 1 }]);
+});

@@ -95,7 +95,7 @@ test("a replay test finds a renamed field that has a default", async (t) => {
 
   const renamed = z.object({ id: z.string(), amount: z.number().default(0) });
   await assert.rejects(changed(old, renamed), /partial: .*"charge" has the field "cents".*"amount"/);
-  await assert.rejects(changed(renamed, old), /partial: the input has the field "cents"/);
+  await assert.rejects(changed(renamed, old), /fails: .*the input has the field "cents"/);
   await changed(old.extend({ tip: z.number().default(0) }), old.omit({ cents: true }));
   const migrated = old.transform(({ id, cents }) => ({ id, amount: cents }));
   await changed(migrated, migrated);

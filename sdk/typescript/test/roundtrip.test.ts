@@ -68,35 +68,35 @@ const misread: [string, unknown, Schema, unknown][] = [
 // On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
 void describe("the round trip of a value", { concurrency: 4 }, () => {
   for (const version of [undefined, 1]) {
-    test(`a loss ${version ? "fails a strict job" : "is a warning on another job"}`, async (t) => {
+    test(`a loss fails a job ${version ? "with" : "without"} a version`, async (t) => {
       const f = new Fixture(t, [node()]);
       const writers = [
         (run: Run, value: unknown) => run.step("s", () => value).catch(() => "swallowed"),
         (run: Run, value: unknown) => void run.spawn("child", "unhandled", value),
+        (run: Run, value: unknown) => run.progress(value),
         (_run: Run, value: unknown) => value,
       ];
-      const job = f.app.job(f.kind, { version }, (run, i: number) => writers[i % 3]?.(run, lossy[i]?.[0]));
+      const job = f.app.job(f.kind, { version }, (run, i: number) => writers[i % writers.length]?.(run, lossy[i]?.[0]));
       f.work();
       const jobs = await job.submitMany(lossy.map((_, input) => ({ input })));
       for (const [i, [, expected]] of lossy.entries()) {
-        const { id, error } = await f.app.wait(jobs[i]?.id ?? "");
-        const report = error ? `${error.code}: ${error.message}` : (await warningsOf(node(), id)).join();
-        assert.match(report, version ? /^output_refused: / : /^value_changed: /);
-        assert.match(report, expected);
+        await assert.rejects(job.result(jobs[i]?.id ?? ""), { code: "output_refused", message: expected });
       }
     });
   }
 
-  test("a client logs a loss once", async (t) => {
-    const { app, kind, warnings } = new Fixture(t, [node()]);
-    const { id } = await app.job(kind).submit(new Account());
-    await app.submit(kind, new Account());
-    await app.submit(kind, new Circle());
-    await app.signal(id, "go", /a/);
-    assert.deepEqual(
-      warnings.map((warning) => /loses its (\w+)/.exec(warning)?.[1]),
-      ["private", "getter", "pattern"],
-    );
+  test("a client rejects a loss", async (t) => {
+    const { app, kind } = new Fixture(t, [node()]);
+    await assert.rejects(app.job(kind).submit(new Account()), /TypeError: the input .* loses its private field/);
+    await assert.rejects(app.submit(kind, new Circle()), /loses its getter/);
+    await assert.rejects(app.signal((await app.submit(kind)).id, "go", /a/), /loses its pattern/);
+  });
+
+  test("a workflow checks its progress", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.workflow(f.kind, (run) => run.progress(new Circle()));
+    f.work();
+    await assert.rejects(job.result((await job.submit(null)).id), { code: "output_refused", message: /the progress/ });
   });
 
   test("the documented conversions are silent, and the same in a replay", async (t) => {
@@ -134,33 +134,14 @@ void describe("the round trip of a value", { concurrency: 4 }, () => {
   }
 
   for (const [name, value, schema, read] of misread) {
-    test(`${name} fails a strict job, and its submission`, async (t) => {
+    test(`${name} fails a job without a version, and its submission`, async (t) => {
       const f = new Fixture(t, [node()]);
-      const step = f.app.job(f.kind, { version: 1 }, (run) => run.step("s", () => value, { schema }));
-      const echo = f.app.job(`${f.kind}-echo`, { version: 1, input: schema, result: schema }, () => value);
+      const step = f.app.job(f.kind, (run) => run.step("s", () => value, { schema }));
+      const echo = f.app.job(`${f.kind}-echo`, { input: schema, result: schema }, () => value);
       f.work();
       await assert.rejects(step.result((await step.submit(null)).id), { code: "output_refused" });
       await assert.rejects(echo.result((await echo.submit(read)).id), { code: "output_refused" });
       await assert.rejects(echo.submit(value), TypeError);
-    });
-
-    test(`${name} is a warning without a version`, async (t) => {
-      const f = new Fixture(t, [node()]);
-      const seen: unknown[] = [];
-      const job = f.app.job(f.kind, { input: schema, result: schema }, async (run, input) => {
-        seen.push([input, await run.step("s", () => value, { schema })]);
-        await run.waitFor("replay");
-        return value;
-      });
-      const { id } = await job.submit(value);
-      assert.match(f.warnings.join(), /^the input of a /);
-      f.work();
-      await suspended(f.node, id);
-      await f.app.signal(id, "replay");
-      assert.deepEqual(await job.result(id), read);
-      assert.deepEqual(seen, new Array(2).fill([read, read]));
-      const warnings = (await warningsOf(node(), id)).join();
-      assert.match(warnings, /^value_changed: the result of step "s" .*,value_changed: the handler's result /);
     });
   }
 
@@ -230,13 +211,13 @@ void describe("the round trip of a value", { concurrency: 4 }, () => {
   test("a schema does not hide the loss of what it would pass on", async (t) => {
     const f = new Fixture(t, [node()]);
     const child = f.app.job(`${f.kind}-child`, { input: z.unknown() });
-    const job = f.app.job(f.kind, async (run) => {
-      run.spawn("child", child, new Circle());
-      await run.step("s", () => new Circle(), { schema: z.object({ area: z.number().optional() }) });
-    });
+    const schema = z.object({ area: z.number().optional() });
+    const job = f.app.job(f.kind, (run, spawns: boolean) =>
+      spawns ? run.spawn("child", child, new Circle()) : run.step("s", () => new Circle(), { schema }),
+    );
     f.work();
-    const { id } = await f.app.wait((await job.submit(null)).id);
-    assert.equal((await warningsOf(node(), id)).filter((warning) => warning.includes('"area"')).length, 2);
+    for (const spawns of [true, false])
+      await assert.rejects(job.result((await job.submit(spawns)).id), { code: "output_refused", message: /"area"/ });
   });
 
   for (const version of [undefined, 1]) {
@@ -271,15 +252,13 @@ void describe("the round trip of a value", { concurrency: 4 }, () => {
       assert.deepEqual([seen.at(-1), f.warnings], [seen[0], []]);
     });
 
-    test(`a default that cannot be recorded ${version ? "fails a strict job" : "is a warning"}`, async (t) => {
+    test(`a default that cannot be recorded fails a job ${version ? "with" : "without"} a version`, async (t) => {
       const f = new Fixture(t, [node()]);
       const input = z.object({ link: z.custom<URL>().default(() => new URL(`urn:${randomUUID()}`)) });
       const job = f.app.job(f.kind, { version, input }, () => "done");
       f.work();
-      const { id, error } = await f.app.wait((await job.submit({})).id);
-      const report = error ? `${error.code}: ${error.message}` : (await warningsOf(node(), id)).join();
-      assert.match(report, version ? /^output_refused: / : /^value_changed: /);
-      assert.match(report, /the input has a field "link" that is different each time/);
+      const message = /the input has a field "link" that is different each time/;
+      await assert.rejects(job.result((await job.submit({})).id), { code: "output_refused", message });
     });
   }
 
@@ -289,19 +268,23 @@ void describe("the round trip of a value", { concurrency: 4 }, () => {
     closure: (ids) => () => ids,
   };
   for (const [name, indexOf] of Object.entries(indexes)) {
-    test(`an index of generated IDs fits its value in a replay: ${name}`, async (t) => {
+    test(`an index of generated IDs fails a new job, and fits its value in one that has begun: ${name}`, async (t) => {
       const f = new Fixture(t, [node()]);
-      const input = z
+      const indexed = z
         .array(z.object({ id: z.string().default(() => randomUUID()) }))
         .transform((lines) => ({ lines, index: indexOf(lines.map(({ id }) => id)) }));
+      let isDeployed = false;
+      const input = z.unknown().transform((value) => (isDeployed ? indexed.parse(value) : (value as never)));
       const read = (index: unknown) => (typeof index === "function" ? (index as () => unknown)() : index);
       const job = f.app.job(f.kind, { input, attempts: 1 }, async (run, { lines, index }) => {
         await run.waitFor("replay");
         assert.deepEqual(read(index), read(indexOf(lines.map(({ id }) => id))));
       });
-      const { id } = await job.submit([{}, {}]);
+      const { id } = await job.submit([{}]);
       f.work();
       await suspended(f.node, id);
+      isDeployed = true;
+      await assert.rejects(job.result((await job.submit([{}, {}])).id), { code: "output_refused", message: /"index/ });
       await f.app.signal(id, "replay");
       await job.result(id);
       assert.match((await warningsOf(node(), id)).join(), /^value_changed: .*"index/);

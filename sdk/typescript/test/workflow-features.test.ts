@@ -340,7 +340,7 @@ test("hooks see each attempt, run of a step and child once", async () => {
   const child = h.running(() => null);
   submitted.length = 0;
   const id = await h.start(async (run) => {
-    void run.spawn("child", "workflow", null, child);
+    void run.spawn("child", "workflow", null, { ...child, detached: true });
     await run.scope("cart", () => service.step(run, "pay"));
     await run.sleep("nap", dayMs);
     await run.abortable(() => Promise.all([run.step("slow", stall), run.step("ship", decline)])).catch(codeOf);

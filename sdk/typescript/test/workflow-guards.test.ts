@@ -60,8 +60,6 @@ test("an application without workflows gets no wrapped global", async (t) => {
 test("what could wake a workflow fails on the first run, with its line", async (t) => {
   const f = new Fixture(t, [node()]);
   const { url, paths } = await startServer(t);
-  const [cold, warm] = [poolFor(t, postgres), poolFor(t, postgres, { idleTimeoutMillis: 0 })];
-  await warm.query("SELECT 1");
   const pending = deferred().promise;
   const mistakes: Record<string, [Code, RegExp]> = {
     setTimeout: [() => new Promise((resolve) => setTimeout(resolve, 1)), /native timer.*run\.sleep/],
@@ -70,8 +68,6 @@ test("what could wake a workflow fails on the first run, with its line", async (
     fetch: [() => fetch(url), /fetch.*run\.step/],
     "node:http": [() => get(url), /run\.step/],
     "a request that ends late": [() => setImmediate((late) => late.end(), request(url)), /run\.step/],
-    "a query on a new connection": [() => cold.query("SELECT 1"), /database.*run\.step/],
-    "a query on an open connection": [() => warm.query("SELECT 1"), /database.*run\.step/],
     "a file": [() => readFile(new URL(import.meta.url)), /a file/],
     "a write to a file": [() => writeFile(devNull, ""), /a file/],
     "a subprocess": [() => promisify(execFile)("true"), /subprocess/],
@@ -98,6 +94,19 @@ test("what could wake a workflow fails on the first run, with its line", async (
     });
   }
   assert.deepEqual(paths, []);
+});
+
+test("a query outside a step fails the job, because a retry would send it again", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const pools = { cold: poolFor(t, postgres), warm: poolFor(t, postgres, { idleTimeoutMillis: 0 }) };
+  await pools.warm.query("SELECT 1");
+  f.app.workflow(f.kind, (_run, name: keyof typeof pools) => pools[name].query("SELECT 1"));
+  f.work();
+  for (const name of Object.keys(pools)) {
+    const { state, error } = await firstEnding(f, name);
+    assert.deepEqual([state, error?.code], ["failed", "invalid_step"]);
+    assert.match(error?.message ?? "", /database.*workflow-guards\.test\.js:\d+.*the write was sent.*run\.step/);
+  }
 });
 
 test("a deadlock, a call inside a step, and a blocked worker are reported", async (t) => {

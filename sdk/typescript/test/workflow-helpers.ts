@@ -31,6 +31,7 @@ interface Entry {
   kind: string;
   name?: string;
   turn?: number;
+  cleanup?: boolean;
   delay_ms?: number;
   error?: { message: string };
 }

@@ -59,7 +59,7 @@ test("the spans of a workflow in memory belong to the current attempt", async (t
       await run.waitFor("go 2");
       tracerProvider.getTracer("library").startSpan("check").end();
       await run.step("ship", () => null);
-      void run.spawn("mail", "mail");
+      void run.spawn("mail", "mail", null, { detached: true });
     });
   });
   const stop = f.work();

@@ -133,7 +133,7 @@ test("a step that has lost a race does not keep its job running", async () => {
     return service.step(run, "tell");
   });
   assert.equal(await app.result(id), "tell");
-  assert.match(await h.warnings(id), /"fetch" was given up.*run.abortable/);
+  assert.equal(await h.warnings(id), "");
 });
 
 for (const through of ["its option", "a block"]) {
@@ -339,19 +339,60 @@ test("a wait is awaited from the call of its then, even after a race", async () 
   assert.deepEqual(result, ["taken"]);
 });
 
-test("the loser of a race that takes a later wait's signal causes a warning", async () => {
-  const id = await h.start(async (run) => {
-    const next = (scope: string) =>
-      run.scope(scope, () => Promise.race(["add", "remove"].map((name) => run.waitFor(name).then(String))));
-    await h.send(run, "add", "tea");
-    const first = await next("0");
-    const second = next("1");
-    await h.send(run, "remove", "lost");
-    await h.send(run, "add", "jam");
-    return [first, await second];
+const branches: Record<string, (run: WorkflowRun, name: string) => Promise<unknown>> = {
+  then: (run, name) => run.waitFor(name).then(String),
+  "an async function": async (run, name) => String(await run.waitFor(name)),
+};
+
+for (const [form, branch] of Object.entries(branches)) {
+  test(`the loser of a race fails the job before it takes a later wait's signal: ${form}`, async () => {
+    const id = await h.start(async (run) => {
+      await h.send(run, "add", "tea");
+      for (const turn of ["0", "1"])
+        await run.scope(turn, () => Promise.race(["add", "remove"].map((name) => branch(run, name))));
+    });
+    assert.match(
+      await h.failure(id),
+      /^invalid_step: the wait "0\/remove" has lost a race, but would take.*run\.select/,
+    );
   });
-  assert.deepEqual(await app.result(id), ["tea", "jam"]);
-  assert.match(await h.warnings(id), /^signal_dropped: "0\/remove" took a signal while "1\/remove" .*run\.onSignal$/);
+
+  test(`the loser of a race may be awaited again before the next wait: ${form}`, async () => {
+    const result = await h.result(async (run) => {
+      const remind = async (text: string) => {
+        const reply = branch(run, "reply");
+        await Promise.race([reply, run.sleep("patience", dayMs)]);
+        await h.send(run, "reply", text);
+        await run.sleep("nap", dayMs);
+        return reply;
+      };
+      return run.map("rounds", ["a", "b"], remind, { limit: 1 });
+    });
+    assert.deepEqual(result, ["a", "b"]);
+  });
+}
+
+test("the loser of a race that has taken a signal fails the job at the next wait", async () => {
+  const id = await h.start(async (run) => {
+    await Promise.race([run.waitFor("note").then(String), run.sleep("patience", dayMs)]);
+    await h.send(run, "note", "lost");
+    await run.sleep("nap", dayMs);
+    await run.scope("again", () => run.waitFor("note"));
+  });
+  assert.match(await h.failure(id), /^invalid_step: the wait "note" has lost a race, but has taken/);
+});
+
+test("a wait outside a known race that takes a later wait's signal causes a warning", async () => {
+  const id = await h.start(async (run) => {
+    void run.scope("0", () => run.waitFor("note")).then(String);
+    await service.step(run, "work");
+    const second = run.scope("1", () => run.waitFor("note")).then(String);
+    await h.send(run, "note", "first");
+    await h.send(run, "note", "second");
+    return second;
+  });
+  assert.equal(await app.result(id), "second");
+  assert.match(await h.warnings(id), /^signal_dropped: "0\/note" took a signal while "1\/note" .*run\.onSignal$/);
 });
 
 test("waits of one turn share the signals of a name without a warning", async () => {
@@ -408,4 +449,18 @@ test("what was ready first wins, although no worker ran", async () => {
   await app.signal(late, "go", "yes");
   h.work();
   assert.deepEqual([await app.result(early), await app.result(late)], ["yes", "TimeoutError"]);
+});
+
+test("the journal marks the steps of a cleanup, so that a repair can tell an undo", async () => {
+  const id = await h.start(async (run) => {
+    await service.step(run, "book");
+    await run.cleanup(async () => {
+      await service.step(run, "release");
+      await run.step("refund", decline).catch(nameOf);
+    });
+  });
+  await app.result(id);
+  const entries = await Promise.all(["result", "failure"].map((kind) => h.entries(id, kind)));
+  const marked = entries.flat().flatMap(({ name, cleanup }) => (cleanup ? name : []));
+  assert.deepEqual(marked, ["release", "refund"]);
 });

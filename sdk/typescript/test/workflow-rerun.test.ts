@@ -222,9 +222,12 @@ for (const [type, version] of [
     const program: Program = async (run) => {
       const paid = await payroll(run);
       const recipients = order.filter((person) => paid[person]);
-      const mail = async (person: number) =>
+      // The items are only indexes, so the inputs have to show the move.
+      const mail = async (index: number) => {
+        const person = recipients[index] as number;
         await (type === "step" ? send(run, person) : run.spawn("mail", "workflow", person, child));
-      await run.map("mails", recipients, mail, { limit: people.length });
+      };
+      await run.map("mails", recipients.keys(), mail, { limit: people.length });
       conclude(paid);
     };
     const id = await failed(unpaid, program);
@@ -255,7 +258,8 @@ test("a new version may pass an old input to another call of a map", async (t) =
   const program: Program = async (run) => {
     const reserved = await succeeds(service.step(run, "reserve"));
     const notify = (input: number) => service.step(run, reserved && input === 1 ? "text" : "mail", { input });
-    await run.map("notices", reserved ? [2, 1, 3] : [1], notify, { limit: 1 });
+    const inputs = reserved ? [2, 1, 3] : [1];
+    await run.map("notices", inputs.keys(), (index) => notify(inputs[index] as number), { limit: 1 });
     conclude([reserved]);
   };
   const id = await failed(["reserve"], program);

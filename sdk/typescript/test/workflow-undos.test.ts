@@ -49,7 +49,7 @@ async function secondsUntil(undo: Undo, { chargeMs = 100_000, canceled = true, l
 const undos: Record<string, Undo> = {
   "a step": step,
   "a child": child,
-  "a child that is not awaited": (run) => void run.spawn("undo", "refund", null, { compensating: true }),
+  "a child that is not awaited": (run) => void run.spawn("undo", "refund", null, { detached: true }),
   "a question": (_, calls) => calls.ask("undo", 60_000),
   "a step after a sleep": (run) => run.sleep("settle", 12_000).then(() => step(run)),
 };
@@ -83,3 +83,29 @@ test("other work waits only until the function hangs", async () => {
   assert.equal(await secondsUntil(child, { canceled: false }), 0);
   assert.equal(await secondsUntil((run) => new ChatTurn(run, { save: nothing }).save()), 10);
 });
+
+for (const [name, call] of Object.entries({ step, child, question: undos["a question"] as Undo })) {
+  test(`a repair that only finishes an undo starts no ${name} outside a cleanup`, async () => {
+    const workflow: Scenario["workflow"] = async (calls) => {
+      await calls.run.cleanup(() => calls.run.step("refund", () => null));
+      await call(calls.run, calls);
+    };
+    let entries: readonly { path: string }[] = [];
+    const drive = async (trial: Trial) => {
+      const { node } = trial;
+      const claim = node.claim.bind(node);
+      node.claim = () => {
+        const job = claim();
+        return { ...job, workflow: job.workflow && { ...job.workflow, undo_only: true } };
+      };
+      ({ entries } = node.journal);
+      await trial.runJob();
+    };
+    const message = /invalid_step.*only finishes an undo.*before "undo"/;
+    await assert.rejects(play({ workflow, drive, behave: () => Promise.resolve() }, 0), message);
+    assert.deepEqual(
+      entries.flatMap(({ path }) => path || []),
+      ["refund"],
+    );
+  });
+}

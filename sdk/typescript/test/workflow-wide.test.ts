@@ -78,10 +78,11 @@ test("a wide workflow lists a few waits for each input", async (t) => {
   await check("a group that fails", (run) => failing(run).catch(() => "failed"), "failed");
 
   repeats = true;
-  const busy = async (run: WorkflowRun) => {
-    void run.step("busy", stall);
-    return [await run.waitFor("first"), await run.waitFor("vote", { schema })];
-  };
+  const busy = (run: WorkflowRun) =>
+    run.abortable(async () => {
+      void run.step("busy", stall);
+      return [await run.waitFor("first"), await run.waitFor("vote", { schema })];
+    });
   await check(
     "requests that are repeated",
     busy,

@@ -38,7 +38,6 @@ const defaultOutputTokens = 1024;
 
 const recordedStream = simulateStreamingMiddleware();
 const durableModels = new WeakSet<Model>();
-const modelsWithFinishReasons = new Set<string>();
 
 /** @internal `prompt` is that of the whole call, and tells its records from those of another. */
 export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prompt): Model {
@@ -67,7 +66,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
   const send = async (step: Step): Promise<Recorded> => {
     const response = await requestOnce(call, model, { ...request, abortSignal: step.signal }, options);
     checkFinishReason(call, response.finishReason);
-    checkEnd(call, `${model.provider} ${model.modelId}`, response.finishReason);
+    checkEnd(call, response.finishReason);
     const { inputTokens, outputTokens } = response.usage;
     // If the provider has sent no counts, the estimate stands.
     if (inputTokens.total || outputTokens.total) run.reportUsage(units(inputTokens.total, outputTokens.total));
@@ -179,20 +178,12 @@ function checkFinishReason({ attempt }: AgentCall, { unified, raw = "" }: Respon
   }
 }
 
-/** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */
-function checkEnd({ attempt, run, streams }: AgentCall, model: string, reason: Response["finishReason"]): void {
+/** A stream without a finish reason cannot be told from one that was cut off. */
+function checkEnd({ streams }: AgentCall, reason: Response["finishReason"]): void {
   // A model may stream without being asked to. The packages of some providers end a cut stream with "other".
   const standIns = streams ? ["interrupted", "other"] : ["interrupted"];
-  if (reason.raw || !standIns.includes(reason.unified)) {
-    modelsWithFinishReasons.add(model);
-    return;
-  }
-  if (run.handlerVersion || attempt.job.budgeted || modelsWithFinishReasons.has(model))
-    throw new RetryableError(
-      codes.incompleteResponse,
-      `${endedEarly}: if the provider never sends one, omit \`stream\``,
-    );
-  attempt.warnings.add(codes.incompleteResponse, `${endedEarly}: give the job a version, which retries such a request`);
+  if (reason.raw || !standIns.includes(reason.unified)) return;
+  throw new RetryableError(codes.incompleteResponse, `${endedEarly}: if the provider never sends one, omit \`stream\``);
 }
 
 function unknownToolsIn({ content }: Response, { tools = [] }: Request): string[] {

@@ -23,7 +23,7 @@ import { type Amounts, checkAmounts } from "../values/amounts.js";
 import { HoldfastError, JobFailedError } from "../values/errors.js";
 import { type Job, jobOf, newJobId } from "../values/job.js";
 import { encode, Encoded, fitting, maxLargeBytes } from "../values/json.js";
-import { changeOf, reportChange } from "../values/round-trip.js";
+import { changeOf, rejectChange } from "../values/round-trip.js";
 import { validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import type { Hooks } from "./hooks.js";
@@ -106,7 +106,7 @@ export class Client {
   #encode(what: string, value: unknown, maxBytes?: number): Encoded {
     if (value instanceof Encoded) return value;
     const encoded = encode(value, maxBytes);
-    reportChange(this.logger, what, changeOf(value));
+    rejectChange(what, changeOf(value));
     return encoded;
   }
 
@@ -131,7 +131,7 @@ export class Client {
     // A definition that the application has implemented has no options.
     const defaults = job.options as DefinitionOptions | undefined;
     if (!defaults) return job.result((await job.submit(input, own)).id, own).catch(throwIndefinite);
-    const encoded = await encodeInput(this.logger, job.kind, input, defaults);
+    const encoded = await encodeInput(job.kind, input, defaults);
     return validate(defaults.result, await this.#execute(job.kind, encoded, withDefaults(defaults, own)));
   }
 

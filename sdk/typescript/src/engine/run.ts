@@ -145,10 +145,12 @@ export class PlainRun implements Run {
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
-      if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
-      else attempt.accept(what, changeOf(input));
+      const accept = attempt.accept.bind(attempt, what);
+      // The spawn cannot wait for a schema. If that rejects the input, the child says so.
+      if (defaults?.input) void handled(changeThrough(defaults.input, input, encoded).then(accept));
+      else accept(changeOf(input));
       const converted = kind === this.kind ? passedOn(attempt.continuation.conversions, encoded.text) : undefined;
-      if (converted) attempt.accept(what, { kind: "lost", message: convertedTwice(converted) });
+      if (converted) accept({ kind: "lost", message: convertedTwice(converted) });
       const upload = Upload.of(encoded);
       const spec = jobSpec(kind, upload ?? encoded, { ...withDefaults(defaults, options), labels });
       const submission = attempt.host.observeChild({ kind, labels });
@@ -338,8 +340,7 @@ export class PlainRun implements Run {
     const report = async () => {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);
-      const change = changeOf(value);
-      if (change) attempt.warnings.add(codes.valueChanged, `the progress ${change.message}`);
+      attempt.accept("the progress", changeOf(value));
       await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
       attempt.reactions.begin();
     };

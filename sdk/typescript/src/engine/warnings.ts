@@ -1,7 +1,8 @@
 // The warnings of an attempt that also appear on its job.
+import { allowsChanges } from "../jobs/attempt.js";
 import { displayPath } from "../jobs/path.js";
 import type { Unhandled } from "../jobs/rejections.js";
-import { handled, Parked } from "../runtime/aborts.js";
+import { Parked } from "../runtime/aborts.js";
 import { type Code, codes } from "../values/codes.js";
 import { Snooze, StepError } from "../values/errors.js";
 import { describe, hasOtherErrors, ifUndone } from "../values/failure.js";
@@ -33,11 +34,11 @@ export class Warnings {
     if (attempt.recording) void attempt.exchange.record({ warning: { code, message: describe(message) } });
   }
 
-  /** Returns why a value must not be stored. Only a strict job minds a change: another gets a warning. */
+  /** Returns why a value must not be stored. A job that allows changes gets a warning instead. */
   check(what: string, change: Change | undefined): string | undefined {
     if (!change) return undefined;
     const message = `${what} ${change.message}`;
-    if (this.#attempt.rules.strict) return message;
+    if (!allowsChanges(this.#attempt.job)) return message;
     this.add(codes.valueChanged, message);
     return undefined;
   }
@@ -51,11 +52,6 @@ export class Warnings {
       this.add(codes.valueChanged, `${what} cannot be checked for changes: ${describe(error)}`);
       return fallback;
     }
-  }
-
-  /** Warns of the change of a value that cannot wait for its schema. If that rejects it, its reader says so. */
-  checkLater(what: string, checked: Promise<Change | undefined>): void {
-    void handled(checked.then((change) => change && this.add(codes.valueChanged, `${what} ${change.message}`)));
   }
 
   /** Warns if the function that has made a call has succeeded without waiting for it. */

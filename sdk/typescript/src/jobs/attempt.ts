@@ -86,10 +86,15 @@ export interface LeasedAttempt {
 /** Decides what a value that changes means for its job. */
 export interface ValueChecker extends Pick<LeasedAttempt, "job" | "journal" | "fail"> {
   readonly warnings: { add(code: Code, message: string): void };
-  /** Fails a strict job if a value that is about to be stored would change, and warns any other. */
+  /** Fails the job if a value that is about to be stored would change, unless the job `allowsChanges`. */
   accept(what: string, change: Change | undefined): void;
   /** A record that `restores` parts of a value has to be stored before the next step starts. */
   recordDefaults(path: string, result: Encoded, restores: boolean): void;
+}
+
+/** After `job release --lenient`, a job has a version but is not strict, and a value that changes is only a warning. */
+export function allowsChanges({ handler_version, strict }: wire.Attempt): boolean {
+  return Boolean(handler_version) && !strict;
 }
 
 /** Returns the job to the queue with a delay, and without a failure. */

@@ -63,6 +63,9 @@ export async function withRecordedDefaults(
   }
 
   const news = digests.filter(([name]) => !sums.has(name));
+  // A job that has recorded the defaults of its input has accepted them.
+  const renamed = !path && news.length > 0 && (await findRenamed(schema, stored, decoded));
+  if (renamed) attempt.fail(codes.handlerFailed, `the input ${renamed}, or allow unknown ones, as z.looseObject does`);
   const unchecked = news.flatMap(([, digest]) => digest.leaves);
   if (!unchecked.some((leaf) => leaf.varies || isDerived(leaf)) && !(guardsOrder && sums.size === 0)) return restored;
   const varying = unchecked.filter(({ varies }) => varies);
@@ -80,11 +83,17 @@ export async function withRecordedDefaults(
   const holder = hidden?.join(".");
   const reason = holder && holder !== place.join(".") ? `, because "${holder}" may hold a copy` : "";
   const problem = `is different each time that its schema reads it, and cannot be recorded${reason}`;
-  attempt.accept(what, { kind: "lost", message: `${subjectAt(place)}${problem}: compute it in a step` });
+  const message = `${subjectAt(place)}${problem}: compute it in a step`;
+  // It is too late to stop a lenient job that has proceeded with the value.
+  const hasProceeded = attempt.journal.calls.some(
+    ({ sequence }) => sequence > (attempt.journal.get(path)?.sequence ?? 0),
+  );
+  if (attempt.job.strict || !hasProceeded) attempt.accept(what, { kind: "lost", message });
+  else attempt.warnings.add(codes.valueChanged, `${what} ${message}`);
   return again;
 }
 
-/** Only a deploy check does this, because a value may always have had other fields than its schema. */
+/** Only a deploy check does this, because a recorded value may always have had other fields than its schema. */
 export async function suspectRenaming(
   attempt: ValueChecker,
   subject: string,

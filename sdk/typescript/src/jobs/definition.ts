@@ -1,7 +1,6 @@
-import type { Logger } from "../runtime/logger.js";
 import type { Job } from "../values/job.js";
 import { encode, type Encoded, maxLargeBytes } from "../values/json.js";
-import { changeOf, changeThrough, reportChange } from "../values/round-trip.js";
+import { changeOf, changeThrough, rejectChange } from "../values/round-trip.js";
 import type { Schema } from "../values/schema.js";
 import type { CallOptions, JobOptions, ScheduleOptions, SignalOrSubmitOptions, SubmitOptions } from "./options.js";
 
@@ -54,13 +53,12 @@ export interface JobDefinition<Input = unknown, Result = unknown> {
 
 /** @internal Encodes and checks the input of a job. The schema sees it as the worker will, after JSON. */
 export async function encodeInput(
-  logger: Logger,
   kind: string,
   input: unknown,
-  { input: schema, version }: DefinitionOptions = {},
+  { input: schema }: DefinitionOptions = {},
 ): Promise<Encoded> {
   const encoded = encode(input, maxLargeBytes);
   const change = schema ? await changeThrough(schema, input, encoded) : changeOf(input);
-  reportChange(logger, `the input of a "${kind}" job`, change, version !== undefined);
+  rejectChange(`the input of a "${kind}" job`, change);
   return encoded;
 }

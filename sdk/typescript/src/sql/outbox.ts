@@ -9,7 +9,7 @@ import type { Logger } from "../runtime/logger.js";
 import { HoldfastError, JobFailedError } from "../values/errors.js";
 import { type Job, newJobId } from "../values/job.js";
 import { encode, type Encoded, stringify } from "../values/json.js";
-import { changeOf, reportChange } from "../values/round-trip.js";
+import { changeOf, rejectChange } from "../values/round-trip.js";
 import { validate } from "../values/schema.js";
 import { explainMissingSchema, isPool, type Query, type Queryable, select } from "./database.js";
 import { validateJob, validateSignal } from "./validation.js";
@@ -60,7 +60,7 @@ export class Outbox {
   submit(kind: string, input?: unknown, options?: SubmitOptions): Promise<string>;
   async submit(job: JobDefinition | string, input?: unknown, own?: SubmitOptions): Promise<string> {
     const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
-    const encoded = await encodeInput(this.#logger, kind, input, defaults);
+    const encoded = await encodeInput(kind, input, defaults);
     const given = withDefaults(defaults, own);
     const options = { ...given, id: given.id || newJobId(kind), labels: { ...given.labels } };
     const { id, labels } = options;
@@ -82,7 +82,7 @@ export class Outbox {
   /** Writes a signal into the transaction. It is delivered after the job's submit, and follows that if it is merged. */
   async signal(id: string, name: string, value?: unknown): Promise<void> {
     const encoded = encode(value);
-    reportChange(this.#logger, `the signal "${name}"`, changeOf(value));
+    rejectChange(`the signal "${name}"`, changeOf(value));
     validateSignal(id, name, encoded);
     await this.#insert(id, null, name, encoded, "{}");
   }

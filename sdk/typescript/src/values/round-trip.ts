@@ -1,7 +1,6 @@
 // Finds how a value changes when it is stored as JSON and read back, apart from the conversions that `Stored`
 // describes. What JSON cannot hold at all is rejected earlier, by `stringify`.
 import { types } from "node:util";
-import type { Logger } from "../runtime/logger.js";
 import { codes } from "./codes.js";
 import { PermanentError } from "./errors.js";
 import { encode, type Encoded, maxLargeBytes, parse } from "./json.js";
@@ -30,8 +29,6 @@ interface Suspect {
 
 /** Stands for the output of a schema, if there is none. */
 const none = Symbol();
-const maxWarningsPerLogger = 100;
-const warned = new WeakMap<Logger, Set<string>>();
 
 /** Returns the first thing that a value loses. With `keepsBytes`, the caller stores a Uint8Array in its own way. */
 export function changeOf(value: unknown, { keepsBytes = false } = {}): Change | undefined {
@@ -62,15 +59,9 @@ export async function encodeResult(what: string, value: unknown, schema: Schema 
   }
 }
 
-/** Acts on the change of a value outside of a job: it warns once, or throws if a `strict` job would misread it. */
-export function reportChange(logger: Logger, what: string, change: Change | undefined, strict = false): void {
-  if (!change) return;
-  const message = `${what} ${change.message}`;
-  if (strict && change.kind === "wrong") throw new TypeError(message);
-  const messages = warned.get(logger) ?? new Set();
-  if (messages.has(message) || messages.size === maxWarningsPerLogger) return;
-  warned.set(logger, messages.add(message));
-  logger.warn(message, { code: codes.valueChanged });
+/** Throws for the change of a value that a client is about to send. */
+export function rejectChange(what: string, change: Change | undefined): void {
+  if (change) throw new TypeError(`${what} ${change.message}`);
 }
 
 /** `direct` is the schema's output for the value itself, and `again` that for its own stored output. */

@@ -227,7 +227,7 @@ export interface Attempt extends JournalPage {
   budgeted?: boolean;
   time_left_ms?: number;
   failure_of?: Job["failure_of"];
-  workflow?: { now_ms: number; started_ms: number; continued: boolean };
+  workflow?: { now_ms: number; started_ms: number; continued: boolean; undo_only?: boolean };
   /** The worker adds this: the key of the attempt whose workflow is in memory. `journal` then has only what is new. */
   resumes?: number;
   /** The worker adds this: with this attempt, it has replayed enough calls of the job for a warning. */

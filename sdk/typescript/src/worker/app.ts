@@ -8,7 +8,7 @@ import type { Queryable } from "../sql/database.js";
 import { Outbox } from "../sql/outbox.js";
 import { checkNames } from "../transport/registry.js";
 import { encode, type Stored, stringify } from "../values/json.js";
-import { changeOf, reportChange } from "../values/round-trip.js";
+import { changeOf, rejectChange } from "../values/round-trip.js";
 import { type Schema, validate } from "../values/schema.js";
 import { Worker, type WorkerOptions } from "./worker.js";
 
@@ -148,7 +148,7 @@ export class Holdfast extends Client {
       handlers.set(kind, { handler, input, result, version, checkable, failure, keepInMemory });
     }
     const what = `the input of a "${kind}" job`;
-    const checked = (input: unknown) => encodeInput(this.logger, kind, input, options);
+    const checked = (input: unknown) => encodeInput(kind, input, options);
     return {
       kind,
       options,
@@ -167,7 +167,7 @@ export class Holdfast extends Client {
       schedule: (name, cron, input, own = {}) => {
         const job = jobSpec(kind, encode(input), withDefaults(options, own));
         // A schema may restore what JSON loses.
-        if (!options.input) reportChange(this.logger, what, changeOf(input), options.version !== undefined);
+        if (!options.input) rejectChange(what, changeOf(input));
         this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
       },
     };

@@ -12,7 +12,7 @@ import { reportTimer } from "../engine/timer-watch.js";
 import { prepareUnwinding } from "../engine/unwinding.js";
 import { heldBytes } from "../engine/yielding.js";
 import type { Registration, WorkerServices } from "../jobs/attempt.js";
-import { suspectRenaming, withRecordedDefaults } from "../jobs/defaults.js";
+import { withRecordedDefaults } from "../jobs/defaults.js";
 import { readFailedJob } from "../jobs/failure-handler.js";
 import { Kind } from "../jobs/kind.js";
 import { Observation } from "../jobs/observation.js";
@@ -514,7 +514,6 @@ async function decodeInput(attempt: Attempt, schema: Schema, stored: unknown): P
   const decoded = await validate(schema, copyOf(stored)).catch((error: unknown) => {
     throw new TypeError(`the input does not match its schema: ${describe(error)}`);
   });
-  if (attempt.checking) await suspectRenaming(attempt, "the input", schema, stored, decoded);
   const conversions = conversionsOf(schema, stored, decoded);
   attempt.continuation.conversions = await attempt.warnings.unlessUnreadable("the input", conversions, []);
   const restored = withRecordedDefaults(attempt, "", schema, stored, decoded);

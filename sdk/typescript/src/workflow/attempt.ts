@@ -263,7 +263,7 @@ export class Attempt {
       const hasSql = startable.some((run) => run.call.body?.db);
       if (this.#writes.due || (hasSql && this.#workflow.records.length > 0)) await this.#store([]);
       await this.#host.checkTimeout();
-      for (const run of startable) this.replay.checkMoved(run.call);
+      for (const { call } of startable) if (!call.question) this.replay.checkStart(call);
       if (this.#host.halted || this.#cancellationIsDue()) return;
       for (const run of startable) this.#steps.start(run);
     }

@@ -7,6 +7,8 @@ export class Block {
   readonly outer: Block | undefined;
   /** The block is a cleanup, or inside one. */
   readonly cleansUp: boolean;
+  /** Its purpose is to give up what its function leaves running. */
+  readonly isAbortable: boolean;
   /** How many blocks inside this one have yet to release their callers. */
   inner = 0;
   /** The function has succeeded before anything aborted the block. */
@@ -16,11 +18,17 @@ export class Block {
   readonly rejectedIn = new Set<number>();
   #exposed: AbortController | undefined;
 
-  constructor(outer?: Block, isCleanup = false) {
-    this.cleansUp = isCleanup || outer?.cleansUp === true;
+  constructor(outer?: Block, kind?: "abortable" | "cleanup") {
+    this.isAbortable = kind === "abortable";
+    this.cleansUp = kind === "cleanup" || outer?.cleansUp === true;
     // A branch can outlive its block, and clean up later.
     while (outer?.released) outer = outer.outer;
     this.outer = outer;
+  }
+
+  /** Returns the block, this or one around it, whose success is the reason for an abort. */
+  returnedWith(reason: unknown): Block | undefined {
+    return this.returned && this.signal.reason === reason ? this : this.outer?.returnedWith(reason);
   }
 
   /** What the application gets. A success does not call its listeners, which may undo the block's work. */

@@ -63,6 +63,11 @@ export interface Call {
   question?: { withinMs: number; nextPrompt: () => wire.Prompt | undefined };
   /** The call was open at a write, so the function of a step may have started. */
   recorded?: boolean;
+  /** It has lost a race, or is a signal wait that an opaque loser has `perhaps` made. */
+  lost?: "surely" | "perhaps";
+  /** Only a child has these two. */
+  detached?: boolean;
+  awaited?: boolean;
   outcome?: wire.Call;
   givenUp?: { reason: unknown };
   /** When it got its outcome, or was given up. */
@@ -77,6 +82,11 @@ export interface Timeout {
   /** The timeout of a signal wait fires only while that is awaited, or it could beat a signal that came in time. */
   readonly wait?: Call;
   fire(): void;
+}
+
+/** Returns the `cleanup` of a step's record, from which the leader knows that work may have been undone. */
+export function undoMark({ type, block, body }: Call): true | undefined {
+  return (type === "step" && block.cleansUp && !body?.options.undoesNothing) || undefined;
 }
 
 /** Returns the `calls` of a write. They are a set, as a library may add an await at any time. */

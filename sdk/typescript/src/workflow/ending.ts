@@ -26,8 +26,8 @@ export async function outcomeOf(host: Host, replay: Replay, writes: Writes): Pro
   }
   // Bun and Deno report only later that the last turn has handled an error.
   if (workflow.unhandled.size > 0) await workflow.takeTurn(() => undefined);
-  warnOfLostErrors(host, workflow);
   const succeeded = how !== "threw" && workflow.cancelReason === undefined;
+  reportLostErrors(workflow, succeeded);
   const success = succeeded ? await successOf(host, workflow) : undefined;
   if (writes.due) await writes.write();
   if (success) return success;
@@ -36,10 +36,13 @@ export async function outcomeOf(host: Host, replay: Replay, writes: Writes): Pro
   return { failure, workflow: await verdictOn(host, replay) };
 }
 
-function warnOfLostErrors({ warnings }: Host, { unhandled, ending, cancelReason }: Workflow): void {
+function reportLostErrors(workflow: Workflow, succeeded: boolean): void {
+  const { warnings, unhandled, ending, cancelReason } = workflow;
   for (const error of unhandled.values()) {
-    if (!isCancellation(error) && !isTimeout(error))
-      warnings.add(codes.stepDropped, `a branch that was never awaited has failed: ${describe(error)}`);
+    if (isCancellation(error) || isTimeout(error)) continue;
+    const message = `a branch that was never awaited has failed: ${describe(error)}`;
+    if (succeeded) workflow.fail(codes.invalidStep, `${message}. Await the branch, or catch its error`);
+    warnings.add(codes.stepDropped, message);
   }
   // A canceled job stores no failure.
   if (cancelReason !== undefined && ending?.how === "threw" && !isCancellation(ending.value))

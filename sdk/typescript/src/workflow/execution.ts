@@ -12,7 +12,7 @@ import { type Ending, endingOf, isFinal, pauseOf } from "../values/failure.js";
 import { type Encoded, maxLargeBytes } from "../values/json.js";
 import { changeOf, changeThrough } from "../values/round-trip.js";
 import type * as wire from "../values/wire.js";
-import type { Body, Call } from "./calls.js";
+import { type Body, type Call, undoMark } from "./calls.js";
 import type { Host } from "./host.js";
 import { encodeOrFail } from "./values.js";
 import { positions, type RunningStep, type Workflow } from "./workflow.js";
@@ -93,7 +93,8 @@ export class Execution implements RunningStep {
   }
 
   #recordOf(fields: wire.JobRecord): wire.JobRecord {
-    return { path: this.path, digest: this.#host.digestFor(this.call), ...this.#body.details, ...fields };
+    const { path, call } = this;
+    return { path, digest: this.#host.digestFor(call), cleanup: undoMark(call), ...this.#body.details, ...fields };
   }
 
   #endingOf(fields: wire.JobRecord | undefined): Ending {

@@ -6,8 +6,11 @@ import { StepError } from "../values/errors.js";
 import type { Call } from "./calls.js";
 import { endsJob, inputsOf, standingFor } from "./causes.js";
 import { type Item, Slots } from "./items.js";
-import { valueOf } from "./values.js";
+import { linkTo, noteAwaited } from "./races.js";
+import { identityOf, valueOf } from "./values.js";
 import { positions, type Workflow } from "./workflow.js";
+
+type Combinator = (members: unknown[]) => Promise<unknown>;
 
 const itemError = "an item of run.map retries the job, unless it catches this error or throws a PermanentError";
 
@@ -29,6 +32,7 @@ export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T>
 
   /** `signal` ends this wait, but not the call. */
   async wait(signal?: AbortSignal): Promise<T> {
+    noteAwaited(this.call);
     try {
       if (!this.call.outcome) await this.workflow.wait([this.call], 1, false, signal);
     } catch (error) {
@@ -40,7 +44,7 @@ export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T>
     return (await this.#value) as T;
   }
 
-  then: Promise<T>["then"] = (onFulfilled, onRejected) => this.wait().then(onFulfilled, onRejected);
+  then: Promise<T>["then"] = (onFulfilled, onRejected) => linkTo(this.call, this.wait().then(onFulfilled, onRejected));
   catch: Promise<T>["catch"] = (onRejected) => this.wait().catch(onRejected);
   finally: Promise<T>["finally"] = (onFinally) => this.wait().finally(onFinally);
 
@@ -49,19 +53,30 @@ export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T>
   }
 }
 
-/** Runs `Promise.race` or `Promise.any`, and then stops waiting for the losers, which would take later signals. */
-export function race(members: unknown[], native: (members: unknown[]) => Promise<unknown>): Promise<unknown> {
-  if (!members.some((member) => member instanceof WorkflowFuture)) return native(members);
-  const decided = new AbortController();
-  const waits = members.map((member) => (member instanceof WorkflowFuture ? member.wait(decided.signal) : member));
-  return native(waits).finally(() => decided.abort(null));
+/** Runs `Promise.race`, `any` or `all`. A race then stops waiting for its futures, which would take later signals. */
+export function combine(workflow: Workflow, name: string, members: unknown[], native: Combinator): Promise<unknown> {
+  const endsWaits = name !== "all" && members.some((member) => member instanceof WorkflowFuture);
+  const decided = endsWaits ? new AbortController() : undefined;
+  const promises = members.map((member) => {
+    if (!(member instanceof WorkflowFuture)) return Promise.resolve(member);
+    return linkTo(member.call, decided ? member.wait(decided.signal) : Promise.resolve(member));
+  });
+  const { turn, position } = workflow;
+  workflow.races.watch(name, promises, () => {
+    for (const call of workflow.open.values()) {
+      const isInside = call.madeTurn >= turn && call.item === position.item && call.path.startsWith(position.scope);
+      if (call.type === "signal" && isInside) call.lost ??= "perhaps";
+    }
+  });
+  return decided ? native(promises).finally(() => decided.abort(null)) : native(promises);
 }
 
 function membersOf(workflow: Workflow, futures: readonly unknown[]): WorkflowFuture[] {
   const isOwn = (future: unknown) => future instanceof WorkflowFuture && future.workflow === workflow;
-  if (futures.every(isOwn)) return [...futures] as WorkflowFuture[];
   const message = "only the futures of this run can be awaited together: use Promise.all for steps";
-  return workflow.fail(codes.invalidStep, message);
+  if (!futures.every(isOwn)) workflow.fail(codes.invalidStep, message);
+  for (const { call } of futures as WorkflowFuture[]) noteAwaited(call);
+  return [...futures] as WorkflowFuture[];
 }
 
 function delivered(members: WorkflowFuture[]): WorkflowFuture[] {
@@ -91,10 +106,10 @@ export async function join(workflow: Workflow, futures: readonly unknown[], sett
   return Promise.all(members);
 }
 
-/** Runs `count` items, each when it has a slot. It is called in the map's scope. */
+/** Runs the items, each when it has a slot. It is called in the map's scope. */
 export async function mapItems<Result>(
   workflow: Workflow,
-  count: number,
+  values: readonly unknown[],
   limit: number,
   fn: (index: number) => Promise<Result>,
 ): Promise<Result[]> {
@@ -105,7 +120,8 @@ export async function mapItems<Result>(
   const items: Promise<void>[] = [];
   const results: Result[] = [];
   const errors: unknown[] = [];
-  const runItem = async (item: Item, index: number) => {
+  const runItem = async (item: Item) => {
+    const { index } = item;
     try {
       results[index] = await fn(index);
     } catch (cause) {
@@ -117,11 +133,11 @@ export async function mapItems<Result>(
     item.finish();
   };
   const start = (item: Item) => {
-    if (items.length === count || signal.aborted || workflow.done) return false;
-    items.push(context.runInAsyncScope(() => positions.run({ ...position, item }, runItem, item, items.length)));
+    if (items.length === values.length || signal.aborted || workflow.done) return false;
+    items.push(context.runInAsyncScope(() => positions.run({ ...position, item }, runItem, item)));
     return true;
   };
-  const slots = new Slots(workflow, position.scope, limit, position.item, start);
+  const slots = new Slots(workflow, position, values.map(identityOf), limit, start);
   workflow.maps.add(slots);
   slots.fill();
   for (const item of items) await item; // each starts its successor before it settles

@@ -8,14 +8,17 @@ import { claimRejections, filterRejections } from "../jobs/rejections.js";
 import { promiseHooks, runtime } from "../runtime/runtime.js";
 import { isPending, trackTimers } from "../runtime/timers.js";
 import { requestGuard } from "../transport/transport.js";
-import { codes } from "../values/codes.js";
-import { race } from "./groups.js";
+import { type Code, codes } from "../values/codes.js";
+import { replaceClock } from "./clock.js";
+import { combine } from "./groups.js";
 import { captureStack, linesOf } from "./lines.js";
 import { guard, never, running } from "./loop.js";
-import { outsideWorkflow, positions, type Workflow } from "./workflow.js";
+import { noteAwaited, sources } from "./races.js";
+import { outsideWorkflow, positions, type Workflow, workflowCode } from "./workflow.js";
 
 const blockedMs = 2000;
 const inAStep = "move it into a function, and call that with run.step";
+const wasSent = `the write was sent all the same, so check its effect. Before you continue the job, ${inAStep}`;
 const orExempt = "Only for logs and metrics, use quietInReplay(logger), or outsideWorkflow, which every replay runs";
 const resources = new Map([
   ["FSREQPROMISE", "a file, or a module that is not loaded yet"],
@@ -25,6 +28,7 @@ const resources = new Map([
 ]);
 /** On Node.js 26, these functions have the resource type of the callback API, which is allowed for loggers. */
 const promisedFileFrame = /(read|write)File\w* \(node:internal\/fs\/promises/;
+const httpFrame = /node:(internal\/http\/|_http_)/;
 /** What loggers, exporters and the abort listeners of steps do for their callers cannot influence a workflow. */
 const exemptFrames = [
   /node_modules[\\/](pino|sonic-boom|thread-stream|winston|@sentry[\\/].*transports|@opentelemetry[\\/].*exporter)/,
@@ -41,24 +45,17 @@ const origins = new WeakMap<object, Error[]>();
 const ownPromise = Symbol("holdfast.workflow");
 let installed = false;
 
-/** Returns the workflow if the caller is its own code, and not a step. */
-function caller(): Workflow | undefined {
-  const position = running && positions.getStore();
-  if (!position || position.step || position.isLogger) return undefined;
-  return position.workflow === running ? position.workflow : undefined;
-}
-
 function stacks(): Error[] {
   const inherited = runtime === "Node.js" ? origins.get(executionAsyncResource()) : undefined;
   return [captureStack(), ...(inherited?.slice(-2) ?? [])];
 }
 
 /** Reports whether it has stopped the workflow. */
-function forbid(workflow: Workflow, what: string, advice = inAStep, found = stacks()): boolean {
+function forbid(workflow: Workflow, what: string, advice = inAStep, found = stacks(), code?: Code): boolean {
   const text = found.map(({ stack }) => String(stack)).join("\n");
   if (linesOf(found).length === 0) return false; // the runtime is completing what has been checked before
   if (exemptFrames.some((frame) => frame.test(text))) return false;
-  workflow.reject(`workflow code cannot use ${what}`, `${advice}. ${orExempt}`, found);
+  workflow.reject(`workflow code cannot use ${what}`, `${advice}. ${orExempt}`, found, code);
   return true;
 }
 
@@ -74,7 +71,7 @@ function wrap(
   act: (workflow: Workflow, call: Callable, args: unknown[], receiver: unknown) => unknown,
 ): void {
   const apply = (original: Callable, receiver: unknown, args: unknown[]) => {
-    const workflow = caller();
+    const workflow = workflowCode()?.workflow;
     const isExempt = !workflow || (receiver instanceof Socket && "fd" in receiver && receiver.fd); // as stdout has
     return isExempt ? Reflect.apply(original, receiver, args) : act(workflow, original.bind(receiver), args, receiver);
   };
@@ -82,8 +79,8 @@ function wrap(
 }
 
 function wrapFunctions(): void {
-  for (const name of ["race", "any"])
-    wrap(Promise, name, (_, call, [members]) => race([...(members as unknown[])], call as never));
+  for (const name of ["race", "any", "all"])
+    wrap(Promise, name, (workflow, call, [members]) => combine(workflow, name, [...(members as [])], call as never));
   // A request that was sent would be repeated by every retry of the job.
   wrap(globalThis, "fetch", (workflow, call, args) =>
     forbid(workflow, "fetch") ? never() : outsideWorkflow(() => call(...args)),
@@ -94,21 +91,27 @@ function wrapFunctions(): void {
     return call(...args);
   });
   requestGuard.blocks = (what = "a call to the cluster", advice = `use run.spawn, or ${inAStep}`) => {
-    const workflow = caller();
+    const workflow = workflowCode()?.workflow;
     return workflow !== undefined && forbid(workflow, what, advice);
   };
-  const report = (owner: object, name: string, what: string, advice?: string) =>
-    wrap(owner, name, (workflow, call, args) => {
-      forbid(workflow, what, advice);
+  wrap(AbortSignal, "timeout", (workflow, call, args) => {
+    forbid(workflow, "AbortSignal.timeout", "use run.timeout, or the timeoutMs of a step");
+    return outsideWorkflow(() => call(...args));
+  });
+  // These proceed, because a pool would lose a connection on which a query was dropped.
+  for (const name of ["connect", "write"]) {
+    wrap(Socket.prototype, name, (workflow, call, args) => {
+      const found = stacks();
+      // A retry would send a query again. An HTTP request is destroyed when it gets its socket.
+      if (name === "connect" && httpFrame.test(String(found[0]?.stack))) forbid(workflow, "an HTTP request");
+      else forbid(workflow, "a database or network connection", wasSent, found, codes.invalidStep);
       return outsideWorkflow(() => call(...args));
     });
-  report(AbortSignal, "timeout", "AbortSignal.timeout", "use run.timeout, or the timeoutMs of a step");
-  // These proceed, because a pool would lose a connection on which a query was dropped.
-  for (const name of ["connect", "write"]) report(Socket.prototype, name, "a database or network connection");
+  }
 }
 
 function noteResource(_id: number, type: string, _trigger: number, resource: object): void {
-  const workflow = type === "PROMISE" || type === "Microtask" ? undefined : caller();
+  const workflow = type === "PROMISE" || type === "Microtask" ? undefined : workflowCode()?.workflow;
   if (!workflow) return;
   const isPromised = type === "FSREQCALLBACK" && promisedFileFrame.test(String(captureStack().stack));
   const what = resources.get(isPromised ? "FSREQPROMISE" : type);
@@ -118,9 +121,10 @@ function noteResource(_id: number, type: string, _trigger: number, resource: obj
 }
 
 function notePromise(promise: object & { [ownPromise]?: true }, parent: object | undefined): void {
-  const workflow = caller();
+  const workflow = workflowCode()?.workflow;
   if (!workflow) return;
   promise[ownPromise] = true;
+  if (parent) noteAwaited(sources.get(parent));
   if (parent && !(ownPromise in parent))
     forbidIfLeft(workflow, promise, () => true, "a pending promise from elsewhere", "await it inside a step");
 }
@@ -132,7 +136,9 @@ function watchRound(): () => void {
   // The hooks would slow down every other await of the process, so they exist only during the round.
   const hooks = { init: notePromise, before: (promise: object) => leftovers.delete(promise) };
   const removeHooks = (runtime === "Node.js" ? promiseHooks?.createHook(hooks) : undefined) as Callable | undefined;
+  const restoreClock = replaceClock();
   return () => {
+    restoreClock();
     removeHooks?.();
     for (const check of leftovers.values()) check();
     if (leftovers.size > 0) leftovers.clear(); // clearing allocates a table
@@ -151,7 +157,7 @@ export function installGuards(): void {
   const callbacks = { init: noteResource, trackPromises: false };
   if (runtime === "Node.js") createHook(callbacks).enable();
   trackTimers((timer) => {
-    const workflow = caller();
+    const workflow = workflowCode()?.workflow;
     // Caches and clients unref their background timers.
     const isLeft = () => isPending(timer) && timer.hasRef();
     const advice = "move it into a step, or use run.sleep or run.timeout";

@@ -29,6 +29,8 @@ export const release: wire.Outcome = { release: true };
 /** Each warning is an event of the job, and a loop may have the same problem in every iteration. */
 const maxWarningsPerCode = 5;
 const patienceMs = 1000;
+/** Those of further maps would not fit into the 64 bytes of an entry's digest. */
+const maxItemDigests = 3;
 
 type Advance = { records: wire.JobRecord[]; suspend?: boolean };
 
@@ -287,8 +289,10 @@ export class Host implements LeasedAttempt {
     return idempotencyKey(key_id || lease.job_id, epoch, this.journal.keyPath(path));
   }
 
-  digestFor({ digest }: Call): string | undefined {
-    return digest && `${this.registration.version ?? 1}:${digest}`;
+  digestFor({ digest, item }: Call): string | undefined {
+    const parts = [this.registration.version ?? 1, digest];
+    if (item) parts.push(item.digests.slice(0, maxItemDigests).join("/"));
+    return digest || item ? parts.join(":") : undefined;
   }
 
   sqlStep(db: unknown, { path, digest }: Call): SqlStep {

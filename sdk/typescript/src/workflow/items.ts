@@ -1,14 +1,39 @@
-// The slots of a map. An item that has failed has freed its slot for later items. So when a continue withdraws that
-// failure, the item frees its slot at the same turn, and is held until it has one again.
+// The items and slots of a map. An item that has failed has freed its slot for later items. So when a continue
+// withdraws that failure, the item frees its slot at the same turn, and is held until it has one again.
+
+/** Identifies the value of an item. The digest is empty if the value has no JSON. */
+export interface Identity {
+  readonly digest: string;
+  /** A deploy may change the fields of `data`, and an `instance`, such as a client, may change at any time. */
+  readonly kind: "scalar" | "data" | "instance";
+}
 
 export class Item {
+  readonly index: number;
   readonly #slots: Slots;
   /** The turn since which it lacks its slot, or 0. */
   withdrawnAt = 0;
   #resumedMs = 0;
 
-  constructor(slots: Slots) {
+  constructor(slots: Slots, index: number) {
     this.#slots = slots;
+    this.index = index;
+  }
+
+  /** The digests of the item and of those around it, innermost first. */
+  get digests(): string[] {
+    const { identities, outer } = this.#slots;
+    return [identities[this.index]?.digest ?? "", ...(outer?.digests ?? [])];
+  }
+
+  /** Reports whether the recorded digests are those of `another` item, or of one that may only have `changed`. */
+  compare([recorded, ...rest]: string[]): "another" | "changed" | undefined {
+    const { identities, outer } = this.#slots;
+    const { digest, kind } = identities[this.index] as Identity;
+    const ofOuter = outer?.compare(rest);
+    if (!recorded || !digest || recorded === digest) return ofOuter;
+    if (kind === "scalar" || identities.some((other) => other.digest === recorded)) return "another";
+    return ofOuter ?? (kind === "data" ? "changed" : undefined);
   }
 
   get held(): boolean {
@@ -58,6 +83,7 @@ export class Item {
 export class Slots {
   readonly workflow: { readonly nowMs: number; readonly heldItems: Set<Item> };
   readonly scope: string;
+  readonly identities: readonly Identity[];
   readonly outer: Item | undefined;
   readonly running = new Set<Item>();
   /** The items that wait for their continue, and those that have had it and wait for a slot. */
@@ -65,17 +91,19 @@ export class Slots {
   readonly queued = new Set<Item>();
   readonly #limit: number;
   readonly #start: (item: Item) => boolean;
+  #started = 0;
 
   /** `start` begins the next item, and returns false if there is none. */
   constructor(
     workflow: Slots["workflow"],
-    scope: string,
+    { scope, item: outer }: { scope: string; item?: Item },
+    identities: readonly Identity[],
     limit: number,
-    outer: Item | undefined,
     start: (item: Item) => boolean,
   ) {
     this.workflow = workflow;
     this.scope = scope;
+    this.identities = identities;
     this.outer = outer;
     this.#limit = limit;
     this.#start = start;
@@ -84,7 +112,7 @@ export class Slots {
   fill(): void {
     while (this.running.size < this.#limit) {
       const [queued] = this.queued;
-      const item = queued ?? new Item(this);
+      const item = queued ?? new Item(this, this.#started++);
       if (!queued && !this.#start(item)) break;
       item.resume();
     }

@@ -47,10 +47,10 @@ async function tryWithout(inputs: Set<string>, host: Host, original: Replay): Pr
 }
 
 /** Reports whether a call may have had an effect that a continue would not account for. */
-function isLost({ type, path, recorded, digest }: Call, twin: Workflow): boolean {
+function isLost({ type, path, recorded, digest, item }: Call, twin: Workflow): boolean {
   if (type === "timer" || type === "signal" || !(recorded || twin.journal.get(path))) return false;
   const again = twin.calls.get(path);
-  return !again || again.digest !== digest;
+  return !again || again.digest !== digest || again.item?.compare(item?.digests ?? []) !== undefined;
 }
 
 /** If the workflow would fail again, the code that corrects it may await its last calls. */

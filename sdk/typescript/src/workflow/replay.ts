@@ -8,12 +8,15 @@ import { describe, ifUndone } from "../values/failure.js";
 import { memoryOf } from "../values/memory.js";
 import type * as wire from "../values/wire.js";
 import { type Call, describeCalls, onlyIn, repairCommands } from "./calls.js";
+import { asSchema } from "./clock.js";
 import type { Host } from "./host.js";
 import { Runner } from "./run.js";
 import { inputOf } from "./values.js";
 import { type Observer, Workflow } from "./workflow.js";
 
 const { bun, deno, node } = process.versions;
+/** A job whose first write lacks this mark has read the real clock, and might take another path with a replayable one. */
+export const seededMark = " (seeded)";
 export const runtimeVersion = `${runtime} ${parseInt(bun ?? deno ?? node)}`;
 
 /** Estimates of what a workflow retains, apart from its values. */
@@ -28,6 +31,9 @@ const inputAdvice =
   "Read settings, times and random values inside a step";
 /** Any other remedy would serve some items twice, and others never. */
 const itemsAdvice = "deploy code that restores their order, with any new items last";
+const itemsMovedAdvice = `If the items of its map have moved, ${itemsAdvice}`;
+const undoneAdvice =
+  "To do the job's work again, restart it. Only if that call is safe after the undo, continue the job with --force";
 const lenientAdvice = `If the change is harmless, run \`job release --lenient\`. ${ifUndone}`;
 const unobserved: Observer = { warnings: { add: () => undefined }, fault: () => undefined };
 
@@ -100,11 +106,13 @@ export class Replay {
   }
 
   async #begin(): Promise<void> {
-    const { registration } = this.#host;
+    const { registration, job, writes, startedMs } = this.#host;
+    const isSeeded = writes[0]?.runtime?.endsWith(seededMark) ?? writes.length === 0;
+    if (isSeeded) this.workflow.seed = `${job.key_id || job.lease.job_id} ${startedMs}`;
     const stored = await this.#host.input();
     if (this.#host.keeps) this.#valueBytes += memoryOf(stored);
     await this.workflow.start(async () => {
-      const input = await inputOf(this.workflow, registration.input, stored);
+      const input = await asSchema(() => inputOf(this.workflow, registration.input, stored));
       return await registration.handler(this.run as never, input as never);
     });
   }
@@ -120,7 +128,7 @@ export class Replay {
 
   async apply(write: wire.Turns): Promise<void> {
     const { workflow } = this;
-    this.#runtime = write.runtime || this.#runtime;
+    this.#runtime = write.runtime?.replace(seededMark, "") || this.#runtime;
     this.#compareCalls(write.calls);
     for (const path of write.inputs) {
       let outcome = this.#outcomeBefore(write, path);
@@ -206,16 +214,25 @@ export class Replay {
   }
 
   /** Precedes a write, whose new children may duplicate those that a repair has kept under other paths. */
-  compareKeptChildren(): void {
-    const children = [...this.workflow.unrecorded.values()].filter((call) => call.type === "child");
+  checkNewStarts(): void {
+    const calls = [...this.workflow.unrecorded.values()];
+    const children = calls.filter((call) => call.type === "child");
     for (const call of children) this.compareInput(call, { kept: true });
-    for (const call of children) if (this.workflow.isNew(call)) this.checkMoved(call);
+    for (const call of children) if (this.workflow.isNew(call)) this.checkStart(call);
+    for (const call of calls)
+      if (call.type === "question" && !this.workflow.journal.get(call.path)) this.checkStart(call);
   }
 
   compareInput(call: Call, { kept = false } = {}): void {
-    const [version = "", digest] = this.workflow.journal.get(call.path)?.digest?.split(":") ?? [];
-    if (!digest || !call.digest || digest === call.digest) return;
-    const problem = `${call.type} "${call.path}" was recorded with another input`;
+    const [version = "", digest, items = ""] = this.workflow.journal.get(call.path)?.digest?.split(":") ?? [];
+    const itemChange = call.item?.compare(items.split("/"));
+    if (itemChange === "another") {
+      this.#diverge(`${call.type} "${call.path}" was recorded for another item`, itemsMovedAdvice);
+      return;
+    }
+    const hasInputs = digest && call.digest;
+    if (hasInputs ? digest === call.digest : !itemChange) return;
+    const problem = `${call.type} "${call.path}" was recorded with another ${hasInputs ? "input" : "item"}`;
     // A fallback may have replaced a call that has failed, so that must not simply run again.
     let advice = kept && !this.workflow.journal.outcome(call.path)?.error ? keptAdvice(call) : inputAdvice;
     if (kept || call.item)
@@ -225,16 +242,21 @@ export class Replay {
       return;
     }
     this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
-    for (const pattern of call.item?.patternsOf(call.path) ?? []) this.#changed.set(`${digest} ${pattern}`, call.path);
+    for (const pattern of call.item?.patternsOf(call.path) ?? [])
+      if (hasInputs) this.#changed.set(`${digest} ${pattern}`, call.path);
   }
 
-  /** Precedes the start of a call. Not even a new version may repeat another item's work. */
-  checkMoved({ type, path, item, digest = "" }: Call): void {
+  /** Precedes the start of a call. Not even a new version may resume undone work, or repeat another item's work. */
+  checkStart({ type, path, block, item, digest = "" }: Call): void {
+    if (this.#host.job.workflow?.undo_only && !block.cleansUp) {
+      const problem = `this repair only finishes an undo, so the workflow was stopped before "${displayPath(path)}"`;
+      this.workflow.stop(codes.invalidStep, `${problem}, which is outside a cleanup. ${undoneAdvice}`);
+    }
     for (const pattern of item?.patternsOf(path) ?? []) {
       const other = this.#changed.get(`${digest} ${pattern}`);
       if (!other) continue;
       const problem = `${type} "${path}" has the input recorded for "${other}"`;
-      this.#diverge(problem, `If the items of its map have moved, ${itemsAdvice}`);
+      this.#diverge(problem, itemsMovedAdvice);
     }
   }
 

@@ -23,10 +23,12 @@ import { changeOf, changeThrough } from "../values/round-trip.js";
 import { booleanSchema, type Schema } from "../values/schema.js";
 import { Block } from "./blocks.js";
 import { type Body, type Call, repairCommands } from "./calls.js";
+import { asSchema } from "./clock.js";
 import { runningSteps } from "./execution.js";
 import { join, mapItems, select, WorkflowFuture } from "./groups.js";
 import type { Host } from "./host.js";
 import { never, running } from "./loop.js";
+import { linkTo } from "./races.js";
 import { digestOf, encodeOrFail, valueOf } from "./values.js";
 import { outsideWorkflow, positions, type RunningStep, type Workflow } from "./workflow.js";
 
@@ -87,7 +89,10 @@ export class Runner implements WorkflowRun {
   // What a step's function can use too.
 
   progress(value: unknown): Promise<void> {
-    if (!this.replaying) this.#host.setProgress(encodeOrFail(this.#workflow, "the progress", value));
+    if (this.replaying) return Promise.resolve();
+    const progress = encodeOrFail(this.#workflow, "the progress", value);
+    this.#workflow.accept("the progress", changeOf(value));
+    this.#host.setProgress(progress);
     return Promise.resolve();
   }
 
@@ -138,7 +143,7 @@ export class Runner implements WorkflowRun {
 
   async abortable<T>(fn: () => T | PromiseLike<T>, { signal }: CallOptions = {}): Promise<T> {
     const outer = this.#workflow.locate("run.abortable").block;
-    return this.#runBlock(new Block(outer), [outer.signal, signal], fn);
+    return this.#runBlock(new Block(outer, "abortable"), [outer.signal, signal], fn);
   }
 
   async timeout<T>(name: string, ms: number, fn: () => T | PromiseLike<T>): Promise<T> {
@@ -162,7 +167,7 @@ export class Runner implements WorkflowRun {
     const wasAborted = outer.signal.aborted;
     workflow.openCleanups++;
     try {
-      return await this.#runBlock(new Block(outer, true), [], fn);
+      return await this.#runBlock(new Block(outer, "cleanup"), [], fn);
     } catch (error) {
       const message = `the cleanup may be incomplete: ${describe(error)}`;
       if (!workflow.replaying && !isCancellation(error)) workflow.warnings.add(codes.cleanupFailed, message);
@@ -189,7 +194,7 @@ export class Runner implements WorkflowRun {
     if (!(limit >= 1) || Math.floor(limit) !== limit) throw new RangeError(`limit must be at least 1, got ${limit}`);
     const list = [...items];
     const runItem = async (index: number) => this.scope(String(index), () => fn(list[index] as Item, index));
-    return this.scope(name, () => mapItems(this.#workflow, list.length, limit, runItem));
+    return this.scope(name, () => mapItems(this.#workflow, list, limit, runItem));
   }
 
   // Steps and questions.
@@ -202,7 +207,17 @@ export class Runner implements WorkflowRun {
     return this.#step<T>(name, fn, options, { db, fn: (step, tx) => fn(tx, step) });
   }
 
-  async #step<T>(name: string, fn: unknown, options: Options, work: Pick<Body, "fn" | "db">): Promise<T> {
+  #step<T>(name: string, fn: unknown, options: Options, work: Pick<Body, "fn" | "db">): Promise<T> {
+    const outcomeOf = async (call: Call) => (await valueOf(this.#workflow, await this.#workflow.wait([call]))) as T;
+    try {
+      const call = this.#makeStep(name, fn, options, work);
+      return linkTo(call, outcomeOf(call));
+    } catch (error) {
+      return Promise.reject(error as Error);
+    }
+  }
+
+  #makeStep(name: string, fn: unknown, options: Options, work: Pick<Body, "fn" | "db">): Call {
     const workflow = this.#workflow;
     // These would otherwise fail only after the step has begun.
     if (typeof fn !== "function") workflow.stop(codes.invalidStep, `step "${name}" needs a function`);
@@ -218,7 +233,7 @@ export class Runner implements WorkflowRun {
       call.body = { ...work, options: { ...options }, details: detailsOf(options), context, site: new Error() };
     }
     workflow.tie(call, options.signal);
-    return (await valueOf(workflow, await workflow.wait([call]))) as T;
+    return call;
   }
 
   async ask<T>(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<T> {
@@ -234,7 +249,11 @@ export class Runner implements WorkflowRun {
     checkSchema(workflow, path, schema);
     checkPayload(workflow, path, options.payload, `. After a repair, ask again with ${repairCommands(call)}`);
     if (workflow.isNew(call))
-      workflow.records.push({ path, question: true, prompt: promptOf(workflow, path, options, schema) });
+      workflow.records.push({
+        path,
+        question: true,
+        prompt: asSchema(() => promptOf(workflow, path, options, schema)),
+      });
     const fn = async (step: Step) => {
       await options.send?.(Object.assign(step, { number: workflow.journal.get(path)?.number ?? 0 }));
     };
@@ -280,7 +299,7 @@ export class Runner implements WorkflowRun {
   }
 
   #future<T>(call: Call, start: () => object): WorkflowFuture<T> {
-    if (this.#workflow.isNew(call)) this.#workflow.records.push({ path: call.path, ...start() });
+    if (this.#workflow.isNew(call)) this.#workflow.records.push({ path: call.path, ...asSchema(start) });
     return new WorkflowFuture(this.#workflow, call);
   }
 
@@ -293,6 +312,7 @@ export class Runner implements WorkflowRun {
     const spec = jobSpec(kind, Upload.of(encoded) ?? encoded, { ...withDefaults(defaults, options), labels });
     const call = workflow.make("child", name, defaults?.result);
     call.digest = digestOf(encoded);
+    call.detached = options.detached;
     const recorded = workflow.journal.get(call.path)?.child_kind ?? kind;
     if (recorded !== kind && !call.givenUp)
       workflow.stop(codes.stepChanged, `child "${call.path}" is recorded with the kind "${recorded}"`);

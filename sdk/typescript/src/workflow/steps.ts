@@ -2,7 +2,7 @@
 import { displayPath } from "../jobs/path.js";
 import { codes } from "../values/codes.js";
 import type * as wire from "../values/wire.js";
-import type { Call } from "./calls.js";
+import { type Call, undoMark } from "./calls.js";
 import { Execution } from "./execution.js";
 import type { Host } from "./host.js";
 import { Undos } from "./undos.js";
@@ -126,7 +126,7 @@ export class Steps {
     let message = "the workflow stopped waiting for it";
     if (type === "step") message += `, and ${began ? fateOf(call, run) : "it had not started"}`;
     const settlement = began && call.needs?.once ? { run: 0, once: true as const } : undefined;
-    this.#workflow.records.push({ path, interrupted: { message, turn }, settlement });
+    this.#workflow.records.push({ path, interrupted: { message, turn }, settlement, cleanup: undoMark(call) });
   }
 
   /** Waits for the functions of an attempt that has halted, and returns their outcomes and releases. */

@@ -7,12 +7,21 @@ import { StepError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import { copyOf, encode, type Encoded, parse, stringify } from "../values/json.js";
 import { hashOf } from "../values/leaves.js";
+import { isInstance } from "../values/losses.js";
 import { type Schema, validate } from "../values/schema.js";
 import type { Call } from "./calls.js";
+import { asSchema } from "./clock.js";
+import type { Identity } from "./items.js";
 import type { Workflow } from "./workflow.js";
 
+const itemDigestLength = 12;
+
 /** Returns the delivered value of a call, or throws its error. */
-export async function valueOf(workflow: Workflow, { path, schema, outcome }: Call): Promise<unknown> {
+export function valueOf(workflow: Workflow, call: Call): Promise<unknown> {
+  return call.schema ? asSchema(() => decode(workflow, call)) : decode(workflow, call);
+}
+
+async function decode(workflow: Workflow, { path, schema, outcome }: Call): Promise<unknown> {
   if (outcome?.error) throw new StepError(outcome.path, outcome.error.code, outcome.error.message);
   const stored = outcome?.value;
   if (outcome?.large_value) outcome.value = undefined; // it is read only once, and should not stay in memory
@@ -31,7 +40,6 @@ export async function inputOf(workflow: Workflow, schema: Schema | undefined, st
   const decoded = await validate(schema, copyOf(stored)).catch((error: unknown) => {
     throw new TypeError(`the input does not match its schema: ${describe(error)}`);
   });
-  if (workflow.job.checking) await suspectRenaming(workflow, "the input", schema, stored, decoded);
   workflow.conversions = await conversionsOf(schema, stored, decoded);
   return withRecordedDefaults(workflow, "", schema, stored, decoded);
 }
@@ -48,6 +56,15 @@ export function encodeOrFail(workflow: Workflow, what: string, value: unknown, m
 /** Identifies the input of a step or child. The order of fields does not count, and nor do those that are null. */
 export function digestOf(input: unknown): string {
   return hashOf(stringify(normalized(parse(stringify(input)))));
+}
+
+export function identityOf(item: unknown): Identity {
+  try {
+    const kind = isInstance(item) ? "instance" : typeof item === "object" ? "data" : "scalar";
+    return { digest: digestOf(item).slice(0, itemDigestLength), kind };
+  } catch {
+    return { digest: "", kind: "instance" };
+  }
 }
 
 function normalized(json: unknown): unknown {

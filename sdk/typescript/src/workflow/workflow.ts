@@ -1,6 +1,6 @@
 // A workflow as a function from its inputs to its open calls. It has no clock, and does no I/O.
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { ValueChecker } from "../jobs/attempt.js";
+import { allowsChanges, type ValueChecker } from "../jobs/attempt.js";
 import type { Journal } from "../jobs/journal.js";
 import { childPath, displayPath, nameFault, nameOf, scopesOf } from "../jobs/path.js";
 import type { Meter } from "../jobs/permits.js";
@@ -22,6 +22,7 @@ import { Heap } from "./heap.js";
 import type { Item, Slots } from "./items.js";
 import { captureStack, firstLine, withFrames } from "./lines.js";
 import { never, running, runRound } from "./loop.js";
+import { Races, signalLoss } from "./races.js";
 import type { RetainedWaits } from "./retained-waits.js";
 
 /** An aborted loop that catches every error would never end its turn. Beyond this limit, its next call does not settle. */
@@ -57,10 +58,19 @@ export interface Position {
   readonly step?: RunningStep;
   /** The guards ignore this code, but what it logs still belongs to the job. */
   readonly isLogger?: boolean;
+  /** This code gets the real time and real random numbers. */
+  readonly isSchema?: boolean;
 }
 
 /** @internal */
 export const positions = new AsyncLocalStorage<Position | undefined>();
+
+/** @internal Returns the caller's position if it is the running workflow's own code, and not a step. */
+export function workflowCode(): Position | undefined {
+  const position = running && positions.getStore();
+  if (!position || position.step || position.isLogger) return undefined;
+  return position.workflow === running ? position : undefined;
+}
 
 /**
  * Exempts a function from the rules of workflow code. Use it only for logs and metrics, and a step for anything else.
@@ -83,8 +93,13 @@ export class Workflow implements ValueChecker {
   observer: Observer;
   readonly root: Position = shortLived({ workflow: this, block: new Block(), scope: "" });
   readonly blocks = new Blocks(() => !this.done && this.#checkTurn("a function has ended, or a signal was aborted,"));
+  readonly races = new Races();
   turn = 0;
   nowMs: number;
+  /** Without it, `Date` and `Math.random` give real values. */
+  seed = "";
+  /** How many random numbers each scope has drawn. */
+  readonly draws = new Map<string, number>();
   /** When the job was last continued. Open timeouts count from then. */
   continuedMs = 0;
   /** An earlier run has had this turn, so it must not log, stream or report anything. */
@@ -173,6 +188,7 @@ export class Workflow implements ValueChecker {
     this.done = this.retries;
     this.root.block.returned = how !== "threw";
     if (this.retries) return;
+    if (how !== "threw") this.#checkChildren();
     this.root.block.controller.abort(withFrames(0, () => new DOMException("the workflow has ended", "AbortError")));
   }
 
@@ -280,10 +296,10 @@ export class Workflow implements ValueChecker {
     const call: Call = { type, path, schema, madeMs, madeTurn, block, item, waiters: new Set(), disposers: [] };
     if (aborted || this.closed) {
       call.givenUp = { reason: aborted?.reason };
-      this.#warnIfDropped(call);
+      this.#checkDropped(call);
     } else {
       this.calls.set(path, call);
-      if (type === "signal") this.#newestWaits.set(nameOf(path), call);
+      if (type === "signal") this.#addSignalWait(call);
       this.unrecorded.set(`${type} '${path}' in turn ${this.turn}`, call);
     }
     return call;
@@ -305,7 +321,7 @@ export class Workflow implements ValueChecker {
     this.#endCall(call);
     this.givenUp.push(call);
     for (const waiter of call.waiters) waiter.reject(reason);
-    this.#warnIfDropped(call);
+    this.#checkDropped(call);
   }
 
   #endCall(call: Call): void {
@@ -319,18 +335,48 @@ export class Workflow implements ValueChecker {
     this.pending.delete(call);
   }
 
-  #warnIfDropped({ type, path, block, recorded, turn }: Call): void {
+  #checkDropped(call: Call): void {
+    const { type, path, block, recorded, turn, givenUp, lost } = call;
     if (this.replaying || (type !== "step" && type !== "child")) return;
-    const warn = (why: string) => this.warnings.add(codes.stepDropped, `${type} "${displayPath(path)}" ${why}`);
+    const returned = block.returnedWith(givenUp?.reason);
     if (this.cancelReason !== undefined && !block.cleansUp) {
-      if (turn === undefined) warn("did not start, because the job is canceled: to clean up, use run.cleanup");
-    } else if ((this.ending && this.ending.how !== "threw") || (block.returned && !recorded)) {
-      const advice = "await it, put a race inside run.abortable, or wrap the task of a queue in AsyncResource.bind";
-      warn(`was given up, because its caller has returned: ${advice}`);
+      const problem = `${type} "${displayPath(path)}" did not start, because the job is canceled`;
+      if (turn === undefined) this.warnings.add(codes.stepDropped, `${problem}: to clean up, use run.cleanup`);
+    } else if (returned && !lost && !(returned.isAbortable && recorded)) {
+      this.#reportDropped(call, "or wrap the task of a queue in AsyncResource.bind");
     }
   }
 
-  /** Nothing tells the loser of a race from a branch that still needs its signal, so the wait has to stay open. */
+  /** The end of the job would cancel these. Those of a block that was aborted or is `abortable` were left on purpose. */
+  #checkChildren(): void {
+    if (this.replaying || this.cancelReason !== undefined || this.openCleanups > 0) return;
+    for (const call of this.calls.values()) {
+      const { type, outcome, block, waiters, lost, detached, awaited } = call;
+      if (type !== "child" || outcome || lost || detached || (awaited && waiters.size === 0)) continue;
+      const returned = block.returnedWith(block.signal.reason);
+      if (!block.signal.aborted || (returned && !returned.isAbortable)) this.#reportDropped(call, "or detach it");
+    }
+  }
+
+  /** Fails the job, unless it is canceled, or the call may be that of a race's loser. */
+  #reportDropped({ type, path, givenUp, turn }: Call, remedy: string): void {
+    const problem = `${type} "${displayPath(path)}" was given up, because its caller has returned`;
+    const message = `${problem}: await it, leave it inside run.abortable if it is not needed, ${remedy}`;
+    const isCutShort = this.ending?.how === "continued" && this.races.undecided > 0;
+    const mayHaveLost = isCutShort || this.races.mayOwn(givenUp !== undefined && turn === undefined);
+    if (mayHaveLost || this.cancelReason !== undefined) this.warnings.add(codes.stepDropped, message);
+    else this.stop(codes.invalidStep, message);
+  }
+
+  #addSignalWait(call: Call): void {
+    const name = nameOf(call.path);
+    const previous = this.#newestWaits.get(name);
+    const loss = previous && !this.replaying && signalLoss(previous, this.turn);
+    if (loss) this.stop(codes.invalidStep, loss);
+    this.#newestWaits.set(name, call);
+  }
+
+  /** Nothing tells the loser of a custom race from a branch that still needs its signal, so the wait has to stay open. */
   #warnIfSuperseded({ path, madeTurn }: Call): void {
     const name = nameOf(path);
     const isLater = (call: Call) => call.type === "signal" && call.madeTurn > madeTurn && nameOf(call.path) === name;
@@ -460,7 +506,7 @@ export class Workflow implements ValueChecker {
   // Problems.
 
   accept(what: string, change: Change | undefined): void {
-    if (change && this.job.strict) this.fail(codes.outputRefused, `${what} ${change.message}`);
+    if (change && !allowsChanges(this.job)) this.fail(codes.outputRefused, `${what} ${change.message}`);
     if (change) this.warnings.add(codes.valueChanged, `${what} ${change.message}`);
   }
 

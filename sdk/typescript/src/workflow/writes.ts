@@ -5,7 +5,7 @@ import { maxInlineBytes, parse, stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import { describeCalls } from "./calls.js";
 import type { Host } from "./host.js";
-import { type Replay, runtimeVersion } from "./replay.js";
+import { type Replay, runtimeVersion, seededMark } from "./replay.js";
 import type { Steps } from "./steps.js";
 
 const maxRecords = 900;
@@ -68,7 +68,7 @@ export class Writes {
 
   /** Stores the queued records and then these, and delivers the inputs. */
   async write(records: wire.JobRecord[] = [], inputs: string[] = [], question: Question = {}): Promise<wire.Status> {
-    this.#replay.compareKeptChildren();
+    this.#replay.checkNewStarts();
     if (this.#replay.workflow.fault) throw new Parked();
     const queued = this.#replay.workflow.records;
     queued.push(...this.#host.notes.values());
@@ -97,7 +97,7 @@ export class Writes {
       write: ++this.#count,
       inputs,
       calls: describeCalls(this.#replay.workflow.unrecorded.keys()),
-      runtime: this.#count === 1 ? runtimeVersion : undefined,
+      runtime: this.#count === 1 ? runtimeVersion + seededMark : undefined,
       started_ms: writes.length === 0 ? startedMs : undefined,
     };
   }

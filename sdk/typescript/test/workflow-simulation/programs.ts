@@ -61,6 +61,11 @@ export async function interpret({ body, shares }: Program, calls: Calls): Promis
   return [...variables.results];
 }
 
+/** Lets a branch or child lose a race at once, so that it is no missing `await`. */
+function leave(branch: PromiseLike<unknown>): void {
+  void Promise.race([undefined, branch]);
+}
+
 interface Variables {
   readonly shares: boolean;
   readonly results: number[];
@@ -158,7 +163,7 @@ class Interpreter {
 
   async #abortAfter(trigger: Promise<unknown>, fn: (signal: AbortSignal) => Promise<unknown>): Promise<void> {
     const controller = new AbortController();
-    void trigger.catch(tolerate).then(() => controller.abort());
+    leave(trigger.catch(tolerate).then(() => controller.abort()));
     try {
       await fn(controller.signal);
     } catch (error) {
@@ -213,15 +218,23 @@ class Interpreter {
   }
 
   spawn() {
+    leave(this.#startChild().future);
+  }
+
+  #startChild(): Started {
     return this.#calls.spawn(this.#name("child"), this.#argument());
   }
 
   child() {
-    return this.#keep(this.spawn().read());
+    return this.#keep(this.#startChild().read());
   }
 
   #futures(): Started[] {
-    return [this.#calls.onSignal(this.#name("signal")), this.#calls.timer(this.#name("timer"), this.#ms), this.spawn()];
+    return [
+      this.#calls.onSignal(this.#name("signal")),
+      this.#calls.timer(this.#name("timer"), this.#ms),
+      this.#startChild(),
+    ];
   }
 
   async select() {
@@ -337,7 +350,7 @@ class Interpreter {
   }
 
   abandon() {
-    void this.#part(0);
+    leave(this.#part(0));
     return this.#part(1);
   }
 
