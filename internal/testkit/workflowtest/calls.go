@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -207,5 +208,7 @@ func (in interpreter) cleanup(ctx context.Context, body task) error {
 
 // NeedsConsent reports whether a continue was rejected because an operator has to accept a risk.
 func NeedsConsent(err error) bool {
-	return err != nil && (strings.Contains(err.Error(), "--from") || strings.Contains(err.Error(), "--include-once"))
+	return err != nil && slices.ContainsFunc([]string{"--force", "--from", "--include-once"}, func(flag string) bool {
+		return strings.Contains(err.Error(), flag)
+	})
 }

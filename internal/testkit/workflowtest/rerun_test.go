@@ -51,6 +51,8 @@ func (r *trial) rerun(ctx context.Context) bool {
 			how.Rerun.Names = append(how.Rerun.Names, reopened[1])
 		case strings.Contains(err.Error(), "--include-once") && !how.IncludeOnce:
 			how.IncludeOnce = true
+		case needsForce(err) && !how.Force:
+			how.Force = true
 		default:
 			if !NeedsConsent(err) || strings.Contains(err.Error(), "has already acted") { // all names follow the cut
 				r.check(err)
@@ -60,6 +62,11 @@ func (r *trial) rerun(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+func needsForce(err error) bool {
+	rejection, ok := errors.AsType[*registry.Error](err)
+	return ok && rejection.Fields.Field == "force"
 }
 
 // namesToRerun chooses some failures, and some of the steps that have finished after those.

@@ -229,6 +229,10 @@ func (r *trial) repair(ctx context.Context) bool {
 		for _, includeOnce := range []bool{false, true} {
 			how := registry.Continuation{From: from, IncludeOnce: includeOnce}
 			_, err := r.registry.ContinueProcess(ctx, jobID, how)
+			if needsForce(err) && from != "" { // these programs undo nothing
+				how.Force = true
+				_, err = r.registry.ContinueProcess(ctx, jobID, how)
+			}
 			if err == nil {
 				r.jobContinues(how)
 				return true

@@ -32,7 +32,8 @@ func (r *trial) runSaga(ctx context.Context, run *work.Run, world World) ([]int6
 	if err == nil {
 		return results, nil
 	}
-	cleanup, finish := context.WithCancel(scope(context.WithoutCancel(ctx), cleanupScope))
+	// Under context.WithCancel, the worker could not tell that this is a cleanup.
+	cleanup, finish := work.WithTimeout(scope(context.WithoutCancel(ctx), cleanupScope), run, "patience", 2*week)
 	defer finish()
 	undoErr := failsAtFirst(cleanup)
 	_, laterErr := r.program.Run(cleanup, run, world)
@@ -42,7 +43,7 @@ func (r *trial) runSaga(ctx context.Context, run *work.Run, world World) ([]int6
 	return nil, err
 }
 
-var stoppedCall = regexp.MustCompile(`(would also discard|overdue timers:) "([^"]+)"`)
+var stoppedCall = regexp.MustCompile(`(would reopen|overdue timers:) "([^"]+)"`)
 
 // finishUndo names the undo and what else the registry asks for, and reports whether that was accepted.
 func (r *trial) finishUndo(ctx context.Context) bool {
@@ -64,31 +65,16 @@ func (r *trial) finishUndo(ctx context.Context) bool {
 		switch {
 		case strings.Contains(err.Error(), "--include-once") && !how.IncludeOnce:
 			how.IncludeOnce = true
-		case strings.Contains(err.Error(), "would resume from") && r.hasOtherForwardFailure():
-			r.counts["undo rejected"]++
-			return false
 		case stopped == nil || slices.Contains(how.Rerun.Names, stopped[2]):
 			r.check(err)
 			return false
-		case stopped[1] == "would also discard" && strings.Contains(stopped[2], forwardScope+"/"):
+		case stopped[1] == "would reopen" && strings.Contains(stopped[2], forwardScope+"/"):
 			r.counts["undo rejected"]++ // a shielded branch was still running
 			return false
 		default:
 			how.Rerun.Names = append(how.Rerun.Names, stopped[2])
 		}
 	}
-}
-
-// hasOtherForwardFailure reports whether a second failure could have led to the undo. The verdict's
-// obstacle is then a later call, so the undo looks like forward work. Spec 17.8.
-func (o *oracle) hasOtherForwardFailure() bool {
-	causes := len(o.entries[journal.KindCanceled])
-	for _, event := range o.lastEvents() {
-		if event.Type == Failed && journal.Within(event.Path, forwardScope) {
-			causes++
-		}
-	}
-	return causes > 1
 }
 
 // checkUndo expects that the cleanup has had its effect, and that no other work has resumed.

@@ -24,7 +24,7 @@ type story struct {
 	program program
 	// want has the final state of each generation, with the steps that ran in it.
 	want string
-	// from has the starting point of each continue, and is empty for plain ones.
+	// from has the starting point of each continue, and is empty for plain ones. It may end in " --force".
 	from []string
 	// client acts in each generation, which it gets from 1.
 	client func(x *fixture, generation int)
@@ -76,7 +76,8 @@ func (s story) check(x *fixture, lostLeases int64) {
 	copy(starts, s.from)
 	for _, from := range starts {
 		time.Sleep(week)
-		if err := x.continueJob(registry.Continuation{From: from}); err != nil {
+		from, force := strings.CutSuffix(from, " --force")
+		if err := x.continueJob(registry.Continuation{From: from, Force: force}); err != nil {
 			x.Log(err)
 			events = append(events, "rejected")
 		} else {
@@ -160,7 +161,7 @@ func TestContinue_Sequential(t *testing.T) {
 			want:    repairedAfter("a b", "", "b c"),
 		},
 		"refund_needs_starting_point": {
-			program: sequence(a, withUndo(b, step("refund", works))), from: []string{"", "b", "b"},
+			program: sequence(a, withUndo(b, step("refund", works))), from: []string{"", "b --force", "b --force"},
 			want: "failed [a b refund], rejected, failed [b refund], completed [b]",
 		},
 	})

@@ -27,7 +27,7 @@ func TestRepair_AfterRefund(t *testing.T) {
 	order := sequence(step("reserve", works), step("charge", works), withUndo(step("ship", down), step("refund", works)))
 	inBubble(t, "obstacle_is_named", func(x *fixture) {
 		x.failAndRepair(order)
-		x.contains(x.continueJob(registry.Continuation{}), `"refund"`, "use restart", "work.end", "--from ship")
+		x.contains(x.continueJob(registry.Continuation{}), `"refund"`, "job restart", "--force")
 	})
 	for how, again := range map[registry.Continuation]string{
 		{From: "ship"}:    "ship",
@@ -37,7 +37,11 @@ func TestRepair_AfterRefund(t *testing.T) {
 	} {
 		inBubble(t, "from_"+cmp.Or(how.From, "start"), func(x *fixture) {
 			x.failAndRepair(order)
-			x.must(x.continueJob(how))
+			if strings.Contains(again, "reserve") { // no result is kept
+				x.must(x.continueJob(how))
+			} else {
+				x.must(x.force(how))
+			}
 			x.completes("")
 			x.hasRun(again)
 			x.hasNewKeys(again)
@@ -72,7 +76,7 @@ func TestRepair_OwnErrorAfterFallback(t *testing.T) {
 		x.start(sequence(orElse(step("card", down), step("invoice", works)), bug(work.Fail("too_cheap", nil))))
 		x.fails("too_cheap")
 		x.repaired.Store(true)
-		x.contains(x.continueJob(registry.Continuation{}), `"invoice"`, "work.end to keep every result and handled failure")
+		x.contains(x.continueJob(registry.Continuation{}), `"invoice"`, "--force")
 		x.must(x.continueJob(registry.Continuation{From: "work.end"}))
 		x.equal("the state", x.awaitEnd().State, "completed")
 		x.hasRun("card invoice")
@@ -213,10 +217,10 @@ func TestRepair_KeptChildWithAnotherInput(t *testing.T) {
 		x.awaitSuspension()
 		x.signal("done", "")
 		x.fails("early")
-		x.must(x.continueJob(registry.Continuation{}))
+		x.must(x.force(registry.Continuation{}))
 		x.fails("late")
 		x.repaired.Store(true)
-		x.must(x.continueJob(registry.Continuation{From: "late"}))
+		x.must(x.force(registry.Continuation{From: "late"}))
 		x.contains(x.failsAttempt(work.FailureReplayDiverged), "child 'report' was recorded with another input")
 	})
 }

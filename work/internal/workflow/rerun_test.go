@@ -2,6 +2,7 @@ package workflow_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -20,6 +21,29 @@ func rerun(names ...string) registry.Continuation {
 func (x *fixture) reruns(ran string, names ...string) {
 	x.Helper()
 	x.must(x.continueJob(rerun(names...)))
+	x.completesAfterRerun(ran)
+}
+
+// rerunsByForce is like reruns, for a rerun that needs an override.
+func (x *fixture) rerunsByForce(ran string, names ...string) {
+	x.Helper()
+	x.must(x.force(rerun(names...)))
+	x.completesAfterRerun(ran)
+}
+
+// force checks that a repair needs an override, and then repeats it with one.
+func (x *fixture) force(how registry.Continuation) error {
+	x.Helper()
+	err := x.continueJob(how)
+	if rejection, ok := errors.AsType[*registry.Error](err); !ok || rejection.Fields.Field != "force" {
+		x.Fatalf("the repair does not ask for force: %v", err)
+	}
+	how.Force = true
+	return x.continueJob(how)
+}
+
+func (x *fixture) completesAfterRerun(ran string) {
+	x.Helper()
 	x.equal("the state", x.awaitEnd().State, "completed")
 	x.hasRun(ran)
 	x.hasNewKeys("")
@@ -67,16 +91,16 @@ func TestRerun_Loop(t *testing.T) {
 	inBubble(t, "pattern", func(x *fixture) {
 		x.failAndRepair(loop)
 		x.contains(x.continueJob(registry.Continuation{}), "--rerun", "pay-1", "pay-3")
-		x.reruns("pay-1 pay-3", "pay-*")
+		x.rerunsByForce("pay-1 pay-3", "pay-*")
 		x.completes("0 1 2 3 4")
 	})
 	for first, second := range map[string]string{"pay-1": "pay-3", "pay-3": "pay-1"} {
 		inBubble(t, "other_failure_stays/"+first, func(x *fixture) {
 			x.failAndRepair(loop)
-			x.must(x.continueJob(rerun(first)))
+			x.must(x.force(rerun(first)))
 			x.fails("some_are_down")
 			x.hasRun(first)
-			x.reruns(second, second)
+			x.rerunsByForce(second, second)
 		})
 	}
 	inBubble(t, "rejected_names", func(x *fixture) {
@@ -95,9 +119,9 @@ func TestRerun_Loop(t *testing.T) {
 	inBubble(t, "at_most_once", func(x *fixture) {
 		x.failAndRepair(payroll(stepWith(work.StepOnce())))
 		how := rerun("pay-*")
-		x.contains(x.continueJob(how), "--include-once")
+		x.contains(x.force(how), "--include-once")
 		how.IncludeOnce = true
-		x.must(x.continueJob(how))
+		x.must(x.force(how))
 		x.completes("0 1 2 3 4")
 		x.hasRun("pay-1 pay-3")
 	})
@@ -113,13 +137,13 @@ func TestRerun_Loop(t *testing.T) {
 		x.fails("some_are_down")
 		x.takeRuns()
 		x.repaired.Store(true)
-		x.reruns("pay-1 pay-3", "*/pay-*")
+		x.rerunsByForce("pay-1 pay-3", "*/pay-*")
 		x.completes("a 0 b 1 c 2 d 3 e 4")
 	})
 	for _, kind := range []string{"child", "plain-child"} {
 		inBubble(t, kind, func(x *fixture) {
 			x.failAndRepair(batch(spawn(kind, "works-0"), spawn(kind, "down-1"), spawn(kind, "works-2"), spawn(kind, "down-3")))
-			x.must(x.continueJob(rerun("down-1")))
+			x.must(x.force(rerun("down-1")))
 			x.fails("some_are_down")
 			x.hasRun("down-1")
 			x.reruns("down-3", "down-*")
@@ -136,17 +160,17 @@ func TestRerun_LaterStepDependsOnFailure(t *testing.T) {
 	stall := func(x *fixture, later program, advice string) {
 		x.Helper()
 		x.failAndRepair(batch(loop, later))
-		x.must(x.continueJob(rerun("pay-*")))
+		x.must(x.force(rerun("pay-*")))
 		x.contains(x.failsAttempt(work.FailureReplayDiverged), advice)
 		x.hasRun("pay-1 pay-3")
 	}
 	inBubble(t, "kept_without_input", func(x *fixture) {
 		x.failAndRepair(batch(loop, step("report", works)))
-		x.reruns("pay-1 pay-3", "pay-*")
+		x.rerunsByForce("pay-1 pay-3", "pay-*")
 	})
 	inBubble(t, "named", func(x *fixture) {
 		x.failAndRepair(batch(loop, report))
-		x.reruns("pay-1 pay-3 the report", "pay-*", "the report")
+		x.rerunsByForce("pay-1 pay-3 the report", "pay-*", "the report")
 	})
 	inBubble(t, "advised_rerun", func(x *fixture) {
 		stall(x, report, "`job cancel --force` and `job continue --rerun 'the report'`")
@@ -204,7 +228,7 @@ func TestRerun_LaterStepDependsOnFailure(t *testing.T) {
 		x.fails("some_are_down")
 		x.takeRuns()
 		x.repaired.Store(true)
-		x.must(x.continueJob(rerun("pay-*")))
+		x.must(x.force(rerun("pay-*")))
 		x.contains(x.failsAttempt(work.FailureReplayDiverged), "another item", "restores the order")
 		stop()
 		x.serve(batch(loop, func(ctx context.Context, f *flow) error { return mail(ctx, f, []string{"0", "2", "4", "1", "3"}) }))
@@ -216,16 +240,18 @@ func TestRerun_LaterStepDependsOnFailure(t *testing.T) {
 func TestRerun_HandledFailures(t *testing.T) {
 	ship, invoice := step("ship", down), step("invoice", works)
 	payment := orElse(step("card", down), invoice)
-	for name, p := range map[string]program{"earlier_fallback": batch(payment, ship), "later_fallback": batch(ship, payment)} {
-		inBubble(t, name, func(x *fixture) {
-			x.failAndRepair(p)
-			x.reruns("ship", "ship")
-		})
-	}
-	inBubble(t, "later_timeout_needs_its_name", func(x *fixture) {
+	inBubble(t, "earlier_fallback", func(x *fixture) {
+		x.failAndRepair(batch(payment, ship))
+		x.reruns("ship", "ship")
+	})
+	inBubble(t, "later_fallback", func(x *fixture) {
+		x.failAndRepair(batch(ship, payment))
+		x.rerunsByForce("ship", "ship")
+	})
+	inBubble(t, "later_timeout_is_reopened", func(x *fixture) {
 		x.failAndRepair(batch(ship, orElse(within("limit", time.Second, step("card", stalls)), invoice)))
-		x.contains(x.continueJob(rerun("ship")), "would reopen", "--rerun card")
-		x.reruns("card ship", "ship", "card")
+		x.contains(x.continueJob(rerun("ship")), `"card"`)
+		x.rerunsByForce("card ship", "ship", "card")
 	})
 	inBubble(t, "late_signal_loses_again", func(x *fixture) {
 		x.start(batch(ship, race(receive("paid"), sleep("deadline", time.Minute)), invoice, receive("end")))
@@ -235,7 +261,7 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.fails("some_are_down")
 		x.takeRuns()
 		x.repaired.Store(true)
-		x.reruns("ship", "ship")
+		x.rerunsByForce("ship", "ship")
 		x.completes("1")
 	})
 	inBubble(t, "overdue_timer_starts_over", func(x *fixture) {
@@ -243,8 +269,7 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.fails("some_are_down")
 		x.repaired.Store(true)
 		time.Sleep(time.Hour)
-		x.contains(x.continueJob(rerun("ship")), "overdue timer", "--rerun deadline")
-		x.must(x.continueJob(rerun("ship", "dead*")))
+		x.must(x.force(rerun("ship", "dead*")))
 		x.completes("0")
 	})
 	inBubble(t, "overdue_timer_is_kept", func(x *fixture) {
@@ -253,10 +278,8 @@ func TestRerun_HandledFailures(t *testing.T) {
 		x.repaired.Store(true)
 		time.Sleep(time.Hour)
 		x.contains(x.continueJob(rerun("ship", "dead*")), "has no failure that matches") // it has fired
-		how := rerun("ship")
-		x.contains(x.continueJob(how), "add --from work.end")
-		how.From = "work.end"
-		x.must(x.continueJob(how))
+		x.contains(x.continueJob(rerun("ship")), "overdue timer", "--rerun deadline")
+		x.must(x.force(rerun("ship")))
 		x.completes("1")
 	})
 	inBubble(t, "start_time_stays", func(x *fixture) {
@@ -265,14 +288,12 @@ func TestRerun_HandledFailures(t *testing.T) {
 			return batch(ship, dated)(ctx, f)
 		})
 		time.Sleep(25 * time.Hour)
-		x.reruns("ship", "ship")
+		x.rerunsByForce("ship", "ship")
 	})
-	inBubble(t, "plan_warns_of_undo", func(x *fixture) {
+	inBubble(t, "undo_is_named", func(x *fixture) {
 		x.failAndRepair(batch(step("charge", works), withUndo(ship, step("refund", works))))
-		preview, err := x.r.PreviewContinue(x.Context(), x.id, rerun("ship"))
-		x.must(err)
-		x.contains(preview.Plan.Warnings, "have undone the failed call", `"refund"`)
-		x.reruns("ship", "ship")
+		x.contains(x.continueJob(rerun("ship")), `"refund"`, "job restart")
+		x.rerunsByForce("ship", "ship")
 	})
 }
 
@@ -285,7 +306,7 @@ func TestRerun_OwnErrorIsRetried(t *testing.T) {
 		x.must(x.continueJob(registry.Continuation{}))
 		x.fails("EOF")
 		x.hasRun("charge ship")
-		x.reruns("ship", "ship")
+		x.rerunsByForce("ship", "ship")
 	})
 	inBubble(t, "in_backoff", func(x *fixture) {
 		x.start(order, work.Backoff(time.Hour, time.Hour))
@@ -296,7 +317,7 @@ func TestRerun_OwnErrorIsRetried(t *testing.T) {
 			x.Fatal("an unfinished job was continued")
 		}
 		x.forceCancel()
-		x.reruns("ship", "ship")
+		x.rerunsByForce("ship", "ship")
 	})
 }
 

@@ -53,9 +53,9 @@ func TestRerun_FailedUndo(t *testing.T) {
 	for name, forward := range causes {
 		inBubble(t, "after_"+name, func(x *fixture) {
 			x.failUndo(saga(forward, undo))
-			x.contains(x.continueJob(registry.Continuation{}), "first finish it, as with --rerun undo,")
+			x.contains(x.continueJob(registry.Continuation{}), "first finish it: `holdfast job continue job --rerun undo`")
 			x.finishesUndo("undo", "undo")
-			x.contains(x.continueJob(rerun("undo")), `has already run "undo" successfully`)
+			x.contains(x.continueJob(rerun("undo")), "it needs no repair")
 			x.must(x.continueJob(registry.Continuation{Restart: true}))
 		})
 		inBubble(t, "child_after_"+name, func(x *fixture) {
@@ -109,7 +109,7 @@ func TestRerun_FailedUndo(t *testing.T) {
 	})
 	inBubble(t, "parallel_forward_failure_is_no_undo", func(x *fixture) {
 		x.failUndo(saga(mapOver(2, ship, sequence(step("quote", works), step("hotel", down))), undo))
-		x.contains(x.continueJob(rerun("*hotel")), "would resume from", "name only that undo")
+		x.contains(x.continueJob(rerun("*hotel")), "first finish it", "--rerun undo")
 	})
 	inBubble(t, "still_retrying", func(x *fixture) {
 		x.start(saga(ship, step("undo", stalls)))
@@ -143,6 +143,6 @@ func TestRerun_FailedUndo(t *testing.T) {
 			preview, err = x.r.PreviewContinue(x.Context(), x.id, rerun("undo"))
 			return err == nil
 		})
-		x.contains(preview.Plan.Warnings, `failure handler "cleanup" runs again`, `used its outcome: "refund"`)
+		x.contains(preview.Plan.Warnings, `failure handler "cleanup" runs again`)
 	})
 }
