@@ -243,6 +243,7 @@ def test_gevent_resolves_host_names_whenever_it_patches(cluster, kind, python, p
         f"    with app.lock({kind!r}, max_wait=0): pass",
         "take()",
         "" if patched_first else patch,
+        "import sys; sys.setswitchinterval(1e-6)",  # so that the threads race for their first hubs
         "take('localhost')",
     ]
     assert_exits(python("-c", "\n".join(lines)), 0)

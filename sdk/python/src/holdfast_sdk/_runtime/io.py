@@ -72,6 +72,16 @@ def _unpatched(name: str, module: ModuleType = threads) -> Any:
     return monkey.get_original(module.__name__, name) if monkey else getattr(module, name)
 
 
+def _create_gevent_hub() -> None:
+    """Two threads must not create a process's first hubs at once.
+
+    The first hub imports modules, and a thread that waits for an import lock needs a hub to wait.
+    """
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey and monkey.is_module_patched("threading"):
+        sys.modules["gevent"].get_hub()
+
+
 def _look_up(loop: asyncio.AbstractEventLoop, *address: object, **hints: int) -> Awaitable[Any]:
     """Avoids gevent's resolver, which would create a hub for each thread that looks up a name."""
     look_up = functools.partial(_unpatched("getaddrinfo", socket), *address, **hints)
@@ -317,6 +327,7 @@ class BlockingCall[T]:
     def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
         self._running = threading.Lock()
         self._running.acquire()
+        _create_gevent_hub()
         soon(functools.partial(self._begin, coroutine))
 
     def _begin(self, coroutine: Coroutine[Any, Any, T]) -> None:
