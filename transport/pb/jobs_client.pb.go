@@ -1537,7 +1537,8 @@ func (*CancelJobResponse) Descriptor() ([]byte, []int) {
 type RetryJobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	JobId string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"` // required
-	// Copies the job even if its work is running or has completed, or its parent would never read the copy.
+	// Copies the job even if its work is running or has completed, it has a finished step or child, or its parent
+	// would never read the copy.
 	Again bool `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`
 	// Copies the job even if that repeats an at-most-once job or step.
 	IncludeOnce bool `protobuf:"varint,3,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
@@ -1619,7 +1620,7 @@ type RetryJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The copy, the unfinished job, or a duplicate: the job that made a copy unnecessary.
 	Job *Job `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // always there
-	// What the copy lacks or repeats, which the caller should show.
+	// What the copy lacks, which the caller should show.
 	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
