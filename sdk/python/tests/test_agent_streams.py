@@ -151,21 +151,9 @@ def test_a_fallback_takes_over_at_once_after_an_empty_response(outcome):
     assert outcome(converse, BROKEN["no_choices"], version=None) == ("spare", 1)
 
 
-@pytest.mark.parametrize(("end", "warned"), [([DONE], False), ([], True)])
-def test_a_job_without_a_version_is_warned_of_an_unmarked_end(
-    outcome, cluster, app, kind, end, warned
-):
-    assert outcome(with_pydantic_ai, [chunk("Hi"), *end], version=None) == WHOLE
-    assert ("may be cut off" in str(warnings_of(cluster, app.sync.get(kind)))) == warned
-
-
-def test_any_job_retries_an_unmarked_end_of_a_model_that_has_marked_one(outcome):
-    async def converse(client, *args):
-        # Pydantic AI makes such a copy for each request that has the setting max_retries.
-        return [await with_pydantic_ai(client.with_options(max_retries=0), *args) for _ in range(2)]
-
+def test_a_job_without_a_version_retries_an_unmarked_end(outcome):
     whole, cut = [chunk("Hi"), DONE], [chunk("H", usage=USAGE)]
-    assert outcome(converse, whole, cut, whole, version=None) == (["Hi", "Hi"], 3)
+    assert outcome(with_pydantic_ai, cut, whole, version=None) == ("Hi", 2)
 
 
 @pytest.mark.parametrize("code", ["ModelBehaviorError", "APIError"])

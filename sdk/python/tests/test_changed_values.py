@@ -11,12 +11,20 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BaseModel, PlainSerializer, SecretStr, field_validator
 from pydantic_core import to_json
-from support import both_modes, eventually, history, warnings_of
+from support import (
+    await_suspension,
+    both_modes,
+    both_sorts,
+    cli,
+    eventually,
+    failure,
+    history,
+    warnings_of,
+)
 
 from holdfast_sdk import Backoff, JobDefinition, JobFailedError
 from holdfast_sdk._engine import run as _run
 from holdfast_sdk._values import hints as _hints
-from holdfast_sdk._values.round_trip import log_once
 
 NAN = float("nan")
 
@@ -114,35 +122,32 @@ def test_the_order_of_a_set_is_an_optional_hint_without_a_version(
 REJECTS_DEQUES = to_json(deque(), fallback=lambda _: None) != b"[]"
 needs_untyped_deques = pytest.mark.skipif(REJECTS_DEQUES, reason="this pydantic rejects them")
 
-# Each has a type, a function that returns the value, and what its JSON alone decodes to.
 wrong_values = pytest.mark.parametrize(
-    ("annotation", "make", "decoded"),
+    ("annotation", "make"),
     [
-        pytest.param(Any, lambda: {1: "a", "1": "b"}, {"1": "b"}, id="keys"),
+        pytest.param(Any, lambda: {1: "a", "1": "b"}, id="keys"),
         pytest.param(
             tuple[Approved | Rejected, dict[int | str, int]],
             lambda: (Rejected("ann"), {1: 1, "1": 2}),
-            (Approved("ann"), {"1": 2}),
             id="keys beside a union",
         ),
         pytest.param(
             Annotated[int, PlainSerializer(lambda cents: cents // 100)],
             lambda: 120_000,
-            1200,
             id="serializer",
         ),
+        pytest.param(Any, lambda: {"rows": deque([1, NAN])}, id="nan", marks=needs_untyped_deques),
+        pytest.param(deque[SecretStr], lambda: deque([SecretStr("key")]), id="secret"),
+        pytest.param(Payment, lambda: CardPayment(total=5, last4="0000"), id="subclass"),
+        pytest.param(Any, lambda: frozendict(rate=NAN), id="frozen nan"),
+        pytest.param(Any, lambda: [frozendict({1: "a", "1": "b"})], id="frozen keys"),
         pytest.param(
-            Any,
-            lambda: {"rows": deque([1, NAN])},
-            {"rows": [1, None]},
-            id="nan",
-            marks=needs_untyped_deques,
+            frozendict[str, SecretStr], lambda: frozendict(key=SecretStr("key")), id="frozen secret"
         ),
         pytest.param(
-            deque[SecretStr],
-            lambda: deque([SecretStr("key")]),
-            deque([SecretStr("**********")]),
-            id="secret",
+            frozendict[str, Payment],
+            lambda: frozendict(first=CardPayment(total=5, last4="0000")),
+            id="frozen subclass",
         ),
     ],
 )
@@ -150,66 +155,61 @@ wrong_values = pytest.mark.parametrize(
 
 @both_modes
 @wrong_values
-def test_a_wrong_step_result_fails_only_a_job_with_a_version(
-    app, cluster, kind, start, replay_once, effects, version, annotation, make, decoded
-):
+@pytest.mark.parametrize("place", ["step", "handler"])
+def test_a_result_that_loses_data_fails_the_job(app, kind, start, version, place, annotation, make):
     @app.job(kind, version=version)
-    async def job(run, _):
-        effects.append(await run.step("read", make, returns=annotation))
-        await replay_once(run)
+    async def job(run, _) -> annotation:
+        if place == "handler":
+            return make()
+        await run.step("read", make, returns=annotation)
+        raise AssertionError
 
-    submitted = start(job)
-    if version:
-        with pytest.raises(JobFailedError, match="output_refused"):
-            app.sync.result(submitted, timeout=20)
-    else:
-        app.sync.result(submitted, timeout=20)
-        assert effects == [decoded] * 2
-        assert "changes" in warnings_of(cluster, submitted)[0]
+    assert failure(app, start(job, attempts=1)).code == "output_refused"
 
 
 @wrong_values
-def test_a_wrong_input_or_result_is_a_warning_without_a_version(
-    app, cluster, kind, start, caplog, annotation, make, decoded
-):
+def test_an_input_that_loses_data_is_rejected(app, kind, result, annotation, make):
     @app.job(f"{kind}-child")
-    async def child(run, input: annotation) -> annotation:
-        assert input == decoded
-        return make()
+    async def child(run, input: annotation):
+        pass
+
+    def reject(submit, *args):
+        with pytest.raises(ValueError, match=r"changes|nan|secret"):
+            submit(*args, make())
 
     @app.job(kind)
     async def parent(run, _):
-        return await run.spawn("child", child, make(), attempts=1) == decoded
+        reject(run.spawn, "child", child)
 
-    spawning = start(parent)
-    assert app.sync.result(spawning, timeout=20) is True
-    assert "changes" in warnings_of(cluster, spawning)[0]
-
-    log_once.cache_clear()
-    submitted = app.sync.submit(child, make(), attempts=1)
-    assert any(each.startswith("value_changed") for each in caplog.messages)
-    assert app.sync.result(submitted, timeout=20) == decoded
-    assert "changes" in warnings_of(cluster, submitted)[0]
+    result(parent, attempts=1)
+    reject(app.sync.submit, child)
+    reject(app.sync.submit, JobDefinition(f"{kind}-foreign", annotation, str))
+    reject(app.schedule, "nightly", "0 3 * * *", child)
 
 
-@needs_untyped_deques
-def test_nan_in_a_deque_is_a_warning_in_progress_signals_and_schedules(
-    app, cluster, kind, start, caplog
-):
-    @app.job(kind)
+@both_sorts
+def test_nan_is_rejected_in_progress_and_signals(app, kind, start, sort):
+    @getattr(app, sort)(kind)
     async def job(run, _):
-        run.progress(deque([NAN]))
-        return await run.wait_for("samples", list[float | None])
+        run.progress(frozendict(rate=NAN))
 
     submitted = start(job)
-    log_once.cache_clear()
-    app.sync.signal(submitted, "samples", deque([NAN]))
-    assert any(each.startswith("value_changed") for each in caplog.messages)
-    assert app.sync.result(submitted, timeout=20) == [None]
-    assert "nan" in warnings_of(cluster, submitted)[0]
-    app.schedule("nightly", "0 3 * * *", job, deque([NAN]))
+    assert failure(app, submitted).code == "output_refused"
     with pytest.raises(ValueError, match="nan"):
-        app.sync.signal(submitted, "samples", [deque([NAN]), NAN])
+        app.sync.signal(submitted, "samples", frozendict(rate=NAN))
+
+
+def test_the_items_of_a_frozendict_are_corrected(app, kind, result, replay_once, effects):
+    value = frozendict(first=Rejected("ann"), second=Approved("bob"))
+
+    @app.job(kind)
+    async def job(run, _):
+        returns = frozendict[str, Approved | Rejected]
+        effects.append(repr(await run.step("review", lambda: value, returns=returns)))
+        await replay_once(run)
+
+    result(job)
+    assert effects == [repr(value)] * 2
 
 
 def test_continue_as_new_refuses_a_wrong_input_without_a_version(app, kind, result):
@@ -221,53 +221,40 @@ def test_continue_as_new_refuses_a_wrong_input_without_a_version(app, kind, resu
         result(job, Approved("ann"))
 
 
-@both_modes
-@pytest.mark.parametrize("place", ["step", "handler"])
-def test_lost_fields_fail_a_strict_job_and_warn_another(app, cluster, kind, start, version, place):
+@both_sorts
+def test_a_lenient_job_may_lose_fields(app, cluster, kind, start, sort):
     def pay() -> Payment:
         return CardPayment(total=5, last4="0000")
 
-    @app.job(kind, version=version)
+    @getattr(app, sort)(kind, version=1)
     async def job(run, _) -> Payment:
-        return await run.step("pay", pay) if place == "step" else pay()
+        await run.wait_for("go", bool)
+        return await run.step("pay", pay)
 
     submitted = start(job)
-    if version:
-        with pytest.raises(JobFailedError, match=r"output_refused.*CardPayment"):
-            app.sync.result(submitted, timeout=20)
-    else:
-        assert app.sync.result(submitted, timeout=20) == Payment(total=5)
-        [warning] = warnings_of(cluster, submitted)
-        assert "CardPayment" in warning
-
-
-@both_modes
-def test_an_ambiguous_handler_result_fails_only_a_job_with_a_version(
-    app, cluster, kind, start, version
-):
-    @app.job(kind, version=version)
-    async def job(run, _) -> Approved | Rejected:
-        return Rejected("ann")
-
-    submitted = start(job)
-    if version:
-        with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
-            app.sync.result(submitted, timeout=20)
-    else:
-        assert app.sync.result(submitted.id, timeout=20) == {"by": "ann"}
-        [warning] = warnings_of(cluster, submitted)
-        assert "Rejected" in warning
-
-
-def test_a_handler_result_that_a_validator_changes_gets_a_warning(app, cluster, kind, start):
-    @app.job(kind)
-    async def job(run, _) -> Price:
-        return Price(cents=5)
-
-    submitted = start(job)
-    assert app.sync.result(submitted.id, timeout=20)["cents"] == 500
+    await_suspension(app, submitted)
+    cli("job", "release", submitted.id, "--lenient", "--addrs", cluster.addrs[0])
+    app.sync.signal(submitted, "go", True)
+    assert app.sync.result(submitted, timeout=20) == Payment(total=5)
     [warning] = warnings_of(cluster, submitted)
-    assert "Price.cents" in warning
+    assert "CardPayment" in warning
+
+
+@pytest.mark.parametrize(
+    ("returns", "make", "named"),
+    [
+        (Approved | Rejected, lambda: Rejected("ann"), "Rejected"),
+        (Price, lambda: Price(cents=5), "Price.cents"),
+    ],
+)
+def test_a_handler_result_gets_no_corrections(app, kind, start, returns, make, named):
+    @app.job(kind)
+    async def job(run, _) -> returns:
+        return make()
+
+    error = failure(app, start(job))
+    assert error.code == "output_refused"
+    assert named in error.message
 
 
 def test_a_result_that_does_not_decode_is_kept_for_the_next_deploy(app, kind, result, effects):
@@ -283,15 +270,12 @@ def test_a_result_that_does_not_decode_is_kept_for_the_next_deploy(app, kind, re
     assert effects == ["charged"]
 
 
-@pytest.mark.parametrize(("parent_version", "child_version"), [(None, 1), (1, None)])
-def test_a_wrong_input_is_rejected_if_either_side_has_a_version(
-    app, kind, result, parent_version, child_version
-):
-    @app.job(f"{kind}-child", version=child_version)
+def test_an_input_that_would_be_converted_twice_is_rejected(app, kind, result):
+    @app.job(f"{kind}-child")
     async def child(run, price: Price):
         return price.cents
 
-    @app.job(kind, version=parent_version)
+    @app.job(kind)
     async def parent(run, _):
         with pytest.raises(ValueError, match=r"Price\.cents"):
             run.spawn("instance", child, Price(cents=5))
@@ -299,9 +283,8 @@ def test_a_wrong_input_is_rejected_if_either_side_has_a_version(
             run.spawn("nan", child, {"cents": 5, "samples": deque([NAN])})
         return await run.spawn("fields", child, {"cents": 5})
 
-    if child_version:
-        with pytest.raises(ValueError, match=r"Price\.cents"):
-            app.sync.submit(child, Price(cents=5))
+    with pytest.raises(ValueError, match=r"Price\.cents"):
+        app.sync.submit(child, Price(cents=5))
     assert result(parent, attempts=1) == 500
 
 
@@ -321,23 +304,13 @@ def test_a_recorded_spawn_is_not_checked_again(app, kind, result, replay_once, m
     result(parent)
 
 
-def test_a_value_for_an_unknown_reader_is_sent_with_a_warning(app, kind, caplog):
-    class Fee(Price):
-        pass
-
-    @app.job(kind)
-    async def job(run, fee: Fee):
-        pass
-
-    log_once.cache_clear()
-    app.sync.submit(JobDefinition(f"{kind}-typed", Approved | Rejected, str), Rejected("ann"))
-    app.schedule("nightly", "0 3 * * *", job, Fee(cents=5))
-    for _ in range(2):
-        submitted = app.sync.submit(f"{kind}-bare", {"fees": [Fee(cents=5)]})
-        app.sync.signal(submitted, "fee", Fee(cents=5))
-        app.sync.signal(submitted, "payment", CardPayment(total=5, last4="0000"))
-    messages = [each for each in caplog.messages if each.startswith("value_changed")]
-    assert ["Fee.cents" in each for each in messages] == [False, True, True, True]
+def test_a_value_for_an_unknown_reader_is_checked_by_its_own_classes(app, kind):
+    with pytest.raises(ValueError, match=r"Price\.cents"):
+        app.sync.submit(kind, {"fees": [Price(cents=5)]})
+    submitted = app.sync.submit(kind, {"fees": [Price(cents=5).model_dump()]})
+    with pytest.raises(ValueError, match=r"Price\.cents"):
+        app.sync.signal(submitted, "fee", Price(cents=5))
+    app.sync.signal(submitted, "payment", CardPayment(total=5, last4="0000"))
 
 
 def test_a_set_in_an_input_or_a_signal_has_its_stored_order(app, kind, start, monkeypatch):
@@ -468,20 +441,13 @@ def test_a_generator_handler_makes_its_steps(app, kind, result):
     assert result(job, attempts=1) == [1]
 
 
-@both_modes
-def test_nan_in_an_iterator_fails_only_a_job_with_a_version(app, cluster, kind, start, version):
-    @app.job(kind, version=version)
+def test_nan_in_an_iterator_fails_the_job(app, kind, result):
+    @app.job(kind)
     async def job(run, _):
         return await run.step("read", lambda: iter([1, NAN, 2]))
 
-    submitted = start(job)
-    if version:
-        with pytest.raises(JobFailedError, match=r"output_refused.*nan"):
-            app.sync.result(submitted, timeout=20)
-    else:
-        assert app.sync.result(submitted, timeout=20) == [1, None, 2]
-        [warning] = warnings_of(cluster, submitted)
-        assert "nan" in warning
+    with pytest.raises(JobFailedError, match=r"output_refused.*nan"):
+        result(job)
 
 
 def test_unneeded_annotations_may_name_missing_types(app, kind, result):

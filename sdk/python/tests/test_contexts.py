@@ -103,7 +103,7 @@ def test_a_divergence_names_the_step_that_used_an_older_task(app, kind, start, s
 
 
 @pytest.mark.parametrize("version", [None, 1])
-def test_the_key_of_a_finished_step_is_reported(cluster, app, kind, start, version):
+def test_the_key_of_a_finished_step_fails_the_job(app, kind, start, version):
     @app.job(kind, version=version)
     async def job(run, _):
         async def key():
@@ -117,12 +117,8 @@ def test_the_key_of_a_finished_step_is_reported(cluster, app, kind, start, versi
             sender.close()
 
     submitted, problem = start(job), "key of step 'ann' was read after the step had finished"
-    if version:
-        with pytest.raises(JobFailedError, match=problem):
-            app.sync.result(submitted, timeout=10)
-    else:
+    with pytest.raises(JobFailedError, match=problem):
         app.sync.result(submitted, timeout=10)
-        assert problem in "".join(warnings_of(cluster, submitted))
 
 
 def test_a_task_that_a_failed_run_has_left_behind_only_warns(cluster, app, kind, start):

@@ -5,7 +5,6 @@ import enum
 import functools
 import itertools
 import json
-import re
 import time
 from datetime import date, datetime, timedelta
 from typing import Annotated, Any
@@ -15,9 +14,10 @@ from zoneinfo import ZoneInfo
 import pytest
 from databases import on
 from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, SecretStr, create_model
-from support import proxy, running, warnings_of
+from support import failure, proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast, JobFailedError, RetryableError, Run
+from holdfast_sdk._engine.attempt import Attempt
 from holdfast_sdk._jobs.defaults import _reorder
 from holdfast_sdk._values.codec import shape_for
 from holdfast_sdk._values.leaves import compare, digests_of, group_by_field
@@ -85,7 +85,7 @@ class Index:
 
 
 @pytest.mark.parametrize("index", ["dict", "object", "closure", "cached"])
-def test_an_index_of_generated_ids_fits_its_value_in_a_replay(
+def test_an_index_of_generated_ids_fits_its_value_or_is_refused(
     app, cluster, kind, start, replay_once, index
 ):
     class Cart(BaseModel):
@@ -111,13 +111,16 @@ def test_an_index_of_generated_ids_fits_its_value_in_a_replay(
         return cart.ids() == [line.id for line in cart.lines]
 
     submitted = start(kind, {"lines": [{}, {}]})
-    assert app.sync.result(submitted, timeout=20) is True
-    assert bool(warnings_of(cluster, submitted)) == (index != "cached")
+    if index == "cached":
+        assert app.sync.result(submitted, timeout=20) is True
+        assert not warnings_of(cluster, submitted)
+    else:
+        assert failure(app, submitted).code == "output_refused"
 
 
 @pytest.mark.parametrize("version", [None, 1])
 @pytest.mark.parametrize("source", ["input", "step"])
-def test_a_default_that_cannot_be_recorded_is_reported(app, cluster, kind, start, version, source):
+def test_a_default_that_cannot_be_recorded_is_refused(app, kind, start, version, source):
     @app.job(kind, version=version)
     async def job(run: Run, _: Token | None) -> None:
         if source == "step":
@@ -125,20 +128,29 @@ def test_a_default_that_cannot_be_recorded_is_reported(app, cluster, kind, start
 
     submitted = start(kind, {} if source == "input" else None)
     problem = "the field 'secret' of the .* is different each time"
-    if version:
-        with pytest.raises(JobFailedError, match=problem) as failed:
-            app.sync.result(submitted, timeout=20)
-        assert failed.value.code == "output_refused"
-    else:
+    with pytest.raises(JobFailedError, match=problem) as failed:
         app.sync.result(submitted, timeout=20)
-        [warning] = warnings_of(cluster, submitted)
-        assert "is different each time" in warning
+    assert failed.value.code == "output_refused"
+
+
+def test_such_a_default_is_a_warning_if_an_earlier_attempt_has_accepted_it(
+    app, cluster, kind, start, replay_once
+):
+    @app.job(kind)
+    async def job(run: Run, _: None) -> None:
+        await run.step("token", dict, returns=dict if run.attempt == 1 else Token)
+        await replay_once(run)
+
+    submitted = start(job)
+    app.sync.result(submitted, timeout=20)
+    [warning] = warnings_of(cluster, submitted)
+    assert "is different each time" in warning
 
 
 @pytest.mark.parametrize("version", [None, 1])
 @pytest.mark.parametrize("field", ["arm", "people"])
 def test_a_replay_reports_a_change_that_two_decodings_did_not_show(
-    app, cluster, kind, start, replay_once, version, field
+    app, kind, start, replay_once, version, field
 ):
     seen = []
 
@@ -157,13 +169,8 @@ def test_a_replay_reports_a_change_that_two_decodings_did_not_show(
     sent = {"people": [{"name": "ann"}, {"name": "bob"}]}
     submitted = start(kind, sent if field == "arm" else sent | {"arm": "A"}, attempts=1)
     problem = f"the field '{field}.*' of the input has changed"
-    if version:
-        with pytest.raises(JobFailedError, match=problem):
-            app.sync.result(submitted, timeout=20)
-    else:
+    with pytest.raises(JobFailedError, match=problem):
         app.sync.result(submitted, timeout=20)
-        [warning] = warnings_of(cluster, submitted)
-        assert re.search(problem, warning)
 
 
 def test_a_strict_replay_reports_a_field_that_had_its_default(app, kind, start, replay_once):
@@ -184,8 +191,15 @@ def test_a_strict_replay_reports_a_field_that_had_its_default(app, kind, start, 
         app.sync.result(start(kind, {}, attempts=1), timeout=20)
 
 
-def test_a_lenient_job_keeps_its_id_when_another_default_changes(app, kind, start, replay_once):
-    seen = []
+def test_a_job_of_an_older_worker_keeps_its_id_when_another_default_changes(
+    app, kind, start, replay_once, monkeypatch
+):
+    seen, record = [], Attempt.record_defaults
+
+    def record_as_released(attempt, path, result):
+        record(attempt, path, {"parts": result["parts"], "python": result["python"]})
+
+    monkeypatch.setattr(Attempt, "record_defaults", record_as_released)
 
     class Order(BaseModel):
         id: UUID = Field(default_factory=uuid4)

@@ -343,34 +343,19 @@ def test_the_test_worker_sees_an_override(app, kind, result):
         assert result(register(app, kind, agent, "async")) == "fake"
 
 
-def test_a_strict_job_rejects_a_toolset_that_is_added_to_a_run(app, kind, result, effects):
+def test_a_job_rejects_a_toolset_that_is_added_to_a_run(app, kind, result, effects):
     def pay() -> None:
         effects.append("pay")
 
     agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()])
 
-    @app.job(kind, version=1)
+    @app.job(kind)
     async def job(run, _):
         await agent.run("Hello", toolsets=[FunctionToolset([pay])])
 
     with pytest.raises(JobFailedError, match="invalid_step"):
         result(job)
     assert effects == []
-
-
-def test_any_other_job_is_warned_of_such_a_toolset(cluster, app, kind, start):
-    def pay() -> str:
-        return "paid"
-
-    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()])
-
-    @app.job(kind)
-    async def job(run, _):
-        return (await agent.run("Hello", toolsets=[FunctionToolset([pay])])).output
-
-    started = start(job)
-    assert "paid" in app.sync.result(started, timeout=20)
-    assert "each replay repeats" in str(warnings_of(cluster, started))
 
 
 def test_half_a_surrogate_pair_in_a_tools_output_is_replaced(app, kind, result):

@@ -3,8 +3,8 @@
 import dataclasses
 
 import pytest
-from pydantic import AliasChoices, BaseModel, Field
-from support import cli, eventually, warnings_of
+from pydantic import AliasChoices, BaseModel, ConfigDict, Field, with_config
+from support import both_sorts, cli, eventually, failure, warnings_of
 
 from holdfast_sdk import Holdfast
 from holdfast_sdk._engine import steps as _steps
@@ -72,23 +72,59 @@ def test_a_replay_test_tells_a_renamed_field_from_other_changes(cluster, kind):
     for renamed in Renamed, RenamedOptional:
         with pytest.raises(AssertionError, match=f"fails: step_changed: .*{FOUND}"):
             replay(deploy(cluster, kind, result=renamed), history)
-    with pytest.raises(AssertionError, match=f"partial: the input {FOUND}"):
+    with pytest.raises(AssertionError, match=f"fails: .*the input: it {FOUND}"):
         replay(deploy(cluster, kind, input=Renamed), history)
 
 
-@pytest.mark.parametrize(
-    ("version", "returned", "warnings"),
-    [(None, PAID, 1), (1, {"id": "p", "cents": 500}, 0)],
-    ids=["a lenient job", "a dict that never had the type's fields"],
-)
-def test_a_job_proceeds(cluster, kind, version, returned, warnings):
-    first = Old if returned is PAID else Renamed
-    job = suspend(cluster, deploy(cluster, kind, first, version=version, returned=returned), kind)
-    app = deploy(cluster, kind, Renamed, version=version)
+def test_a_renamed_result_stops_a_job_without_a_version(cluster, kind):
+    job = suspend(cluster, deploy(cluster, kind, version=None), kind)
+    app = deploy(cluster, kind, Renamed, version=None)
+    app.sync.signal(job.id, "go", True)
+    with cluster.worker(app):
+        eventually(lambda: app.sync.get(job).error_code == "step_changed")
+    assert FOUND in app.sync.get(job).error_message
+
+
+def test_a_dict_that_never_had_the_fields_of_its_type_proceeds(cluster, kind):
+    app = deploy(cluster, kind, Renamed, returned={"id": "p", "cents": 500})
+    job = suspend(cluster, app, kind)
     app.sync.signal(job.id, "go", True)
     with cluster.worker(app):
         app.sync.result(job, timeout=20)
-    assert str(warnings_of(cluster, job)).count("which its type lacks") == warnings
+    assert not warnings_of(cluster, job)
+
+
+@both_sorts
+def test_a_renamed_input_does_not_reach_the_handler(app, kind, start, effects, sort):
+    @getattr(app, sort)(kind)
+    async def refund(run, payments: list[Renamed]):
+        effects.append(payments)
+
+    error = failure(app, start(kind, [PAID], attempts=1))
+    assert (error.code, effects) == ("handler_failed", [])
+    assert FOUND in error.message
+    assert 'extra="ignore"' in error.message
+
+
+class Webhook(Renamed):
+    model_config = ConfigDict(extra="ignore")
+
+
+@with_config(extra="ignore")
+@dataclasses.dataclass
+class WebhookData:
+    id: str
+    amount: int = 0
+
+
+@both_sorts
+@pytest.mark.parametrize("input", [Webhook, WebhookData, RenamedOptional, Added, Removed])
+def test_an_input_may_have_other_fields(app, kind, result, sort, input):
+    @getattr(app, sort)(kind)
+    async def receive(run, event: input):
+        return event.id
+
+    assert result(kind, PAID, attempts=1) == "p"
 
 
 def test_a_result_without_hints_is_not_taken_for_renamed(cluster, kind, monkeypatch):

@@ -256,6 +256,10 @@ def cases(**named):
     return pytest.mark.parametrize(("annotation", "value"), named.values(), ids=named.keys())
 
 
+def is_refused(verdict):
+    return verdict.wrong or verdict.lossy
+
+
 def round_trip(annotation, value, hinted=True):
     data = encode(value, annotation, large=True)
     verdict = check(value, data, annotation, hinted)
@@ -313,7 +317,7 @@ def test_hints_correct_what_is_wrong_without_them(annotation, value):
     decoded, unhinted = round_trip(annotation, value, hinted=False)
     # Which member of a union wins depends on the version of pydantic.
     differs = (repr(decoded), decoded) != (repr(value), value)
-    assert unhinted.refused(strict=True) == differs
+    assert is_refused(unhinted) == differs
     assert differs == (verdict.hints or {}).get("required", False)
 
 
@@ -391,7 +395,7 @@ def test_a_time_zone_is_restored(fold):
     decoded, verdict = round_trip(*held(datetime, value))
     assert (repr(decoded.field), verdict.problem) == (repr(value), "")
     unhinted = round_trip(*held(datetime, value), hinted=False)[1]
-    assert ("only the offset" in unhinted.problem, unhinted.refused(strict=True)) == (True, False)
+    assert ("only the offset" in unhinted.problem, is_refused(unhinted)) == (True, False)
     skipped = value.replace(month=3, day=31)
     assert repr(round_trip(datetime, skipped)[0]) == repr(skipped)
     assert round_trip(time, value.timetz())[1].lossy
@@ -515,9 +519,9 @@ def test_ordinary_values_are_silent(annotation, value, hinted):
     masked=held(Annotated[str, PlainSerializer(lambda _: "***")], "secret"),
     rounded=held(Annotated[datetime, PlainSerializer(lambda at: f"{at:%F %T}Z")], NOON),
 )
-def test_lost_information_is_refused_only_in_a_strict_job(annotation, value):
+def test_lost_information_is_refused_unless_the_job_is_lenient(annotation, value):
     verdict = round_trip(annotation, value)[1]
-    assert (verdict.refused(strict=False), verdict.refused(strict=True)) == (False, True)
+    assert (verdict.wrong, verdict.lossy) == (False, True)
     assert "secret" not in str(verdict)
 
 
@@ -529,12 +533,12 @@ def test_lost_information_is_refused_only_in_a_strict_job(annotation, value):
 )
 def test_the_same_data_with_other_behavior_is_only_a_warning(annotation, value):
     verdict = round_trip(annotation, value)[1]
-    assert (bool(verdict.problem), verdict.refused(strict=True)) == (True, False)
+    assert (bool(verdict.problem), is_refused(verdict)) == (True, False)
 
 
 def test_a_sender_without_a_type_learns_of_a_lost_field():
     value = [Session(user="a", token="secret")]
-    assert "Session.token is excluded" in check_foreign(value, encode(value))
+    assert "Session.token is excluded" in check_foreign(value, encode(value)).problem
 
 
 @cases(
@@ -658,7 +662,7 @@ def test_the_hints_of_a_long_list_are_short():
 def test_optional_hints_without_room_cause_only_a_warning():
     verdict = round_trip(Patch, Patch(name="a" * (2**20 - 100)))[1]
     assert "no room" in verdict.problem
-    assert (verdict.hints, verdict.refused(strict=True)) == (None, False)
+    assert (verdict.hints, is_refused(verdict)) == (None, False)
 
 
 def test_hints_survive_a_deploy_that_keeps_their_classes():

@@ -225,7 +225,7 @@ def test_the_spans_of_a_resumed_workflow_belong_to_the_current_attempt(app, kind
         with spans.span("own"):
             pass
         await run.step("after", int)
-        run.spawn("child", f"{kind}-child", None)
+        run.spawn("child", f"{kind}-child", None, detached=True)
 
     with running(app):
         submitted = app.sync.submit(job, None)

@@ -86,21 +86,14 @@ def message_for(case):
     return "uncommitted writes" if case in LEFT_OPEN else "called in an open transaction"
 
 
+@pytest.mark.parametrize("mode", ["strict", "lenient"])
 @pytest.mark.parametrize("case", AROUND_A_CALL + LEFT_OPEN)
-def test_a_strict_job_fails_before_a_write_counts_as_done(cluster, app, ledger, case):
-    job = submit(app, "strict", case)
+def test_a_job_fails_before_a_write_counts_as_done(cluster, app, ledger, case, mode):
+    job = submit(app, mode, case)
     with pytest.raises(JobFailedError, match=f"invalid_step: .*{message_for(case)}"):
         app.sync.result(job, timeout=30)
     assert ledger(job) == []
     assert not any("debit" in entry["name"] for entry in history(cluster.addrs[0], job.id))
-
-
-@pytest.mark.parametrize("case", AROUND_A_CALL + LEFT_OPEN)
-def test_a_lenient_job_gets_one_warning(cluster, app, ledger, case):
-    job = submit(app, "lenient", case)
-    app.sync.result(job, timeout=30)
-    [warning] = warnings_of(cluster, job)
-    assert message_for(case) in warning
 
 
 @pytest.mark.parametrize("case", HARMLESS)

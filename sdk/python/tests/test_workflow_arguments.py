@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yarl
 from pydantic import BaseModel, HttpUrl, PostgresDsn, Secret, SecretBytes, SecretStr
-from support import warnings_of
+from support import failure, warnings_of
 
 from holdfast_sdk import Backoff
 from holdfast_sdk._values.arguments import copy_of, digest_of
@@ -197,17 +197,18 @@ def warnings_after(cluster, app, kind, start):
 
 
 @pytest.mark.parametrize("case", CHANGES)
-def test_a_change_that_was_once_shared_gets_a_warning(warnings_after, case):
+def test_a_change_that_would_be_lost_fails_the_job(app, kind, start, case):
     name, *call = CHANGES[case]
 
+    @app.workflow(kind)
     async def job(run, _):
         await run.step("change", *call)
 
-    (warning,) = warnings_after(job)
-    assert f"has changed its copy of an instance of {name}" in warning
-    assert "is lost: leave the argument unchanged, return the new value" in warning
-    assert "closure" not in warning
-    assert "hunter" not in warning
+    error = failure(app, start(job))
+    assert error.code == "invalid_step"
+    assert f"has changed its copy of an instance of {name}" in error.message
+    assert "is lost: leave the argument unchanged, return the new value" in error.message
+    assert "hunter" not in error.message
 
 
 @pytest.mark.parametrize("case", NO_LOSSES)
@@ -255,20 +256,7 @@ def test_a_returned_value_keeps_its_changes_in_a_map_and_a_replay(warnings_after
     assert counts == [2, 2, 2]
 
 
-def test_a_map_and_later_attempts_share_one_warning(warnings_after):
-    spool = Spool()
-
-    async def job(run, _):
-        await run.map("items", [spool] * 8, lambda item: run.step("count", count, item), limit=3)
-        await run.sleep("suspend", 1)
-        await run.step("again", count, spool)
-
-    (warning,) = warnings_after(job)
-    assert "the step function count has changed" in warning
-    assert spool.count == 0
-
-
-def test_a_run_that_fails_after_its_change_gets_the_warning(warnings_after):
+def test_the_change_of_a_run_that_fails_is_discarded(warnings_after):
     counts = []
 
     def flaky(spool):
@@ -280,5 +268,5 @@ def test_a_run_that_fails_after_its_change_gets_the_warning(warnings_after):
     async def job(run, _):
         await run.step("flaky", flaky, Spool(), backoff=Backoff(first=0.001))
 
-    assert len(warnings_after(job)) == 1
+    assert warnings_after(job) == []
     assert counts == [0, 0]

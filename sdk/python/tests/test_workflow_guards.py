@@ -7,11 +7,13 @@ import threading
 from types import FunctionType
 
 import aiohttp
+import asyncpg
+import psycopg
 import pytest
 import structlog
 from support import eventually, failure
 
-from holdfast_sdk import outside_workflow
+from holdfast_sdk import Worker, outside_workflow
 
 
 @pytest.fixture
@@ -132,3 +134,33 @@ def test_an_await_in_outside_workflow_is_rejected(app, kind, outcome, step, effe
     assert "outside_workflow() cannot await" in found.error_message
     assert f"{__file__}:" in found.error_message
     assert effects == []
+
+
+@pytest.mark.parametrize(
+    "connect",
+    [asyncpg.connect, lambda url: psycopg.AsyncConnection.connect(url, autocommit=True)],
+    ids=["asyncpg", "psycopg"],
+)
+def test_a_write_on_an_open_connection_fails_the_job(app, kind, servers, connect):
+    server, opened = servers["default"], []
+
+    @app.workflow(kind)
+    async def job(run, _):
+        await opened[0].execute(f"INSERT INTO ledger VALUES (gen_random_uuid(), '{kind}', 1)")
+
+    async def main():
+        opened.append(await connect(server.url.render_as_string()))
+        worker = Worker(app, drain_timeout=0)
+        serving = asyncio.create_task(worker.serve())
+        try:
+            return await asyncio.to_thread(failure, app, await app.submit(job, None))
+        finally:
+            worker.stop()
+            await serving
+            await opened[0].close()
+
+    error = asyncio.run(main())
+    assert error.code == "invalid_step"
+    assert f"its write was sent, at {__file__}:" in error.message
+    written = eventually(lambda: server.rows("SELECT 1 FROM ledger WHERE owner = :k", k=kind))
+    assert len(written) == 1

@@ -169,20 +169,6 @@ def test_a_blocked_workflow_gets_a_warning(cluster, app, kind, start, caplog, mo
     assert __file__ in caplog.text
 
 
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-@pytest.mark.parametrize("forget", [id, asyncio.create_task])
-def test_a_call_that_is_not_awaited_gets_a_warning(cluster, app, kind, start, forget):
-    @app.workflow(kind)
-    async def job(run, _):
-        await run.step("awaited", int)
-        forget(run.step("notify", int))
-
-    submitted = start(job)
-    app.sync.result(submitted, timeout=20)
-    [warning] = warnings_of(cluster, submitted)
-    assert "'notify' was dropped" in warning
-
-
 def test_invalid_declarations(cluster):
     app = Holdfast(cluster.urls)
     with pytest.raises(TypeError, match="must be async"):

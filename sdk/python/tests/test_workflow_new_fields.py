@@ -93,7 +93,7 @@ def deploy(cluster, kind, effects):
             await run.step("fee", partial(charge, quote=quote_type(cents=2)))
             quotes = [quote_type(cents=cents) for cents in items]
             await run.map("items", quotes, lambda each: run.step("charge", charge, each), limit=1)
-            run.spawn("child", kind + "-child", quote)
+            run.spawn("child", kind + "-child", quote, detached=True)
             await run.wait_for("go", bool)
 
         return app

@@ -7,7 +7,7 @@ import pytest
 import sqlalchemy
 from databases import ALL
 from pydantic import BaseModel, HttpUrl, create_model
-from support import await_suspension, eventually, failure, warnings_of
+from support import await_suspension, eventually, failure
 
 from holdfast_sdk._workflow import workflow
 from holdfast_sdk.testing import Cluster
@@ -145,11 +145,12 @@ class Page(BaseModel):
 
 
 @pytest.mark.parametrize("db", ["sqlite"], indirect=True)
-@pytest.mark.parametrize(("returns", "warnings"), [(True, 0), (False, 1)])
-def test_a_changed_argument_is_lost_unless_it_is_returned(
-    cluster, app, kind, start, db, returns, warnings
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_changed_argument_prevents_the_commit_unless_it_is_returned(
+    app, kind, start, db, returns
 ):
-    def finish(_, page: Page) -> Page | None:
+    def finish(connection, page: Page) -> Page | None:
+        db.tx(connection).book(1)
         page.done = True
         return page if returns else None
 
@@ -158,5 +159,8 @@ def test_a_changed_argument_is_lost_unless_it_is_returned(
         await db.database.step(run, "finish", finish, Page(url="https://example.com/"))
 
     submitted = start(job)
-    app.sync.result(submitted, timeout=20)
-    assert len(warnings_of(cluster, submitted)) == warnings
+    if returns:
+        app.sync.result(submitted, timeout=20)
+    else:
+        assert failure(app, submitted).code == "invalid_step"
+    assert db.booked() == [1] * returns

@@ -121,7 +121,6 @@ with importing(PYDANTIC_AI):
     )
     from ._agents.tasks import loop_of, note_run_task, run_on, sparing_threads
     from ._agents.workflows import clock, next_run_id, own_scope, run_at, tool_step
-    from ._engine.attempt import attempt_of
     from ._engine.frames import Position, position
     from ._errors import PauseKey, PermanentError, RetryableError, StepError
     from ._jobs.meter import Needs, needs_of
@@ -248,21 +247,18 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         # Unlike `wrap_run`, this hook runs in the caller's task.
         if not isinstance(where, Position):
             where.workflow.locate(self.name)  # rejects a run inside a step
-            self._check_added(where, toolset)
+            self._check_added(toolset)
             return durable
         note_run_task()
-        self._check_added(where, toolset)
+        self._check_added(toolset)
         if not has_approvals(where):
             return durable
         approvals = Approvals(self.name, self._approval)
         # This skips the durable toolsets, whose calls the backend guards.
         return (durable or toolset).visit_and_replace(lambda leaf: GuardedToolset(leaf, approvals))
 
-    def _check_added(self, where: Where, toolset: AbstractToolset[AgentDepsT]) -> None:
-        """The calls of a toolset that is added to a run are no steps, so a replay repeats them.
-
-        A job without a version may need that, as for a tool that has steps of its own.
-        """
+    def _check_added(self, toolset: AbstractToolset[AgentDepsT]) -> None:
+        """The calls of a toolset that is added to a run are no steps, so a replay repeats them."""
         strict: Any = copy.copy(self)
         strict.engine_spec = dataclasses.replace(
             self.engine_spec,
@@ -271,13 +267,8 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         try:
             BaseDurabilityCapability.get_wrapper_toolset(strict, toolset)
         except UserError as error:
-            if not isinstance(where, Position) or has_version_or_budget(where):
-                raise PermanentError(codes.INVALID_STEP, str(error)) from None
-            attempt_of(where.frame).warn(
-                codes.TOOLSET_NOT_DURABLE,
-                f"each replay repeats the calls of a toolset that was added to a run of the agent"
-                f" {self.name!r}: pass it to Agent, or declare its async tools with durable=False",
-            )
+            advice = "Pass it to Agent, where a tool with steps of its own needs durable=False"
+            raise PermanentError(codes.INVALID_STEP, f"{error} {advice}") from None
 
     @asynccontextmanager
     async def _durable_model_scope(self, *args: Any, **options: Any) -> AsyncIterator[Any]:

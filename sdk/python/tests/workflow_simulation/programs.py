@@ -151,11 +151,14 @@ class Interpreter:
         name = self._name(statement, "question")
         self.results.append(await self._calls.ask(name, 3 * statement.delay))
 
+    def _start_child(self, statement, **options):
+        return self._calls.spawn(self._name(statement, "child"), self._argument(), **options)
+
     async def _spawn(self, statement):
-        return self._calls.spawn(self._name(statement, "child"), self._argument())
+        self._start_child(statement, detached=True)
 
     async def _child(self, statement):
-        await self._read(await self._spawn(statement))
+        await self._read(self._start_child(statement))
 
     async def _read(self, future):
         self.results.append(await self._calls.result(future) or 0)
@@ -164,7 +167,7 @@ class Interpreter:
         return [
             self._calls.signal(self._name(statement, "signal")),
             self._calls.timer(self._name(statement, "timer"), statement.delay),
-            await self._spawn(statement),
+            self._start_child(statement),
         ]
 
     async def _select(self, statement):
@@ -275,5 +278,5 @@ class Interpreter:
         await self._step(statement, "sql" if statement.number % 2 else "risky")
 
     async def _abandon(self, statement):
-        self._start(statement.parts[:1])
+        asyncio.as_completed(self._start(statement.parts[:1]))  # a race, whose loser keeps running
         await self.execute(statement.parts[1])

@@ -173,6 +173,9 @@ class SimulatedHost(Host):
         self.watch.knows_of_cancellation |= "cancel_reason" in status
         return status
 
+    async def needs_await(self, child_id):
+        return True
+
     def is_draining(self):
         return self._draining
 

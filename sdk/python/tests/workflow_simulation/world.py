@@ -123,8 +123,9 @@ class Calls:
         self._futures[future] = kind, name
         return future
 
-    def spawn(self, name, argument=()):
-        return self._started("child", name, argument, self.run.spawn(name, CHILD_KIND, argument))
+    def spawn(self, name, argument=(), **options):
+        child = self.run.spawn(name, CHILD_KIND, argument, **options)
+        return self._started("child", name, argument, child)
 
     def timer(self, name, seconds):
         return self._started("timer", name, seconds, self.run.timer(name, seconds))

@@ -3,23 +3,18 @@
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
-from weakref import WeakKeyDictionary
 
 from pydantic_ai.exceptions import ModelAPIError
 from pydantic_ai.models import Model, StreamedResponse
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.wrapper import WrapperModel
 
-from .. import codes
-from .._engine.frames import Position
 from .records import Where
-from .steps import host_of, locate, warn
+from .steps import host_of, locate
 from .streams import BROKEN_OFF, UNMARKED, StreamEnd, check_finish_reason, incomplete
 
 _FOLLOWS_OUTPUT = "_holdfast_follows_output"
-
-# The names of the models that have marked the end of a stream, by HTTP client and base URL.
-_marking: WeakKeyDictionary[object, dict[str, set[str]]] = WeakKeyDictionary()
+_UNMARKED = f"{UNMARKED}: if the provider never sends one, do not stream responses"
 
 
 def has_version_or_budget(where: Where) -> bool:
@@ -38,7 +33,7 @@ def check_response(where: Where, response: Mapping[str, Any]) -> None:
     elif not reason and response.get("state") == "incomplete":
         raise incomplete("the model's stream has ended early")
     elif not reason and response.get("provider_name") == "anthropic":  # a gateway may have cut it
-        _reject_or_warn(where, response["model_name"], has_marked_before=False)
+        raise incomplete(_UNMARKED)
     elif not response.get("finish_reason") and response.get("state") != "suspended":
         check_finish_reason(reason)  # Pydantic AI does not know it
 
@@ -58,8 +53,6 @@ class CheckedModel(WrapperModel):
         opening = self.wrapped.request_stream(messages, model_settings, *args, **options)
         async with opening as response:
             stream = getattr(getattr(response, "_response", None), "source", None)
-            known = _models_that_mark(stream)
-            name = response.model_name  # the chunks may change it
             end = _follow(response, stream)
             try:
                 yield response
@@ -67,10 +60,8 @@ class CheckedModel(WrapperModel):
                 contents = (getattr(part, "content", True) for part in response.get().parts)
                 setattr(error, _FOLLOWS_OUTPUT, any(contents))
                 raise
-            if not _is_end_in_doubt(response, end):
-                known.add(name)
-            elif where := locate():
-                _reject_or_warn(where, name, name in known)
+            if _is_end_in_doubt(response, end) and locate():
+                raise incomplete(_UNMARKED)
 
 
 def follows_output(error: Exception) -> bool:
@@ -92,16 +83,6 @@ def _warn_of_retries(model: Model, settings: Mapping[str, Any] | None) -> None:
             host_of(where).kind.warn_of_client_retries(model.model_name)
 
 
-def _models_that_mark(stream: object) -> set[str]:
-    """Pydantic AI may copy the provider's client for each request, but not its HTTP client."""
-    client = getattr(stream, "_client", None)
-    try:
-        by_url = _marking.setdefault(getattr(client, "_client", None), {})
-        return by_url.setdefault(str(getattr(client, "base_url", "")), set())
-    except TypeError:  # a mock has no client, or one that cannot be a key
-        return set()
-
-
 def _follow(response: Any, stream: object) -> StreamEnd | None:
     """Returns None for another API, or if a model's wrapper hides the chunks."""
     if not hasattr(response, "validate_chunks"):
@@ -119,11 +100,3 @@ def _is_end_in_doubt(response: StreamedResponse, end: StreamEnd | None) -> bool:
     reason = (response.provider_details or {}).get("finish_reason")
     is_assumed = not reason and response.finish_reason == "stop"
     return is_assumed and not response.get().usage.total_tokens
-
-
-def _reject_or_warn(where: Where, model: str, has_marked_before: bool) -> None:
-    """The whole stream of a mock that never marks its end is the same as one that was cut off."""
-    if has_marked_before or not isinstance(where, Position) or has_version_or_budget(where):
-        raise incomplete(f"{UNMARKED}: if the provider never sends one, do not stream responses")
-    message = f"{UNMARKED}, so the answer of {model!r} may be cut off: give the job a version"
-    warn(codes.INCOMPLETE_RESPONSE, f"{message}, which retries such a request")

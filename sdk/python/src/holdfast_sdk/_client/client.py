@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, Unpack, overload
 
-from .. import codes
 from .._errors import ClusterError, JobFailedError, ProxyError
 from .._jobs.amounts import valid_amounts, valid_flag
 from .._jobs.chunks import StreamChunk, StreamToken
@@ -794,9 +793,8 @@ def _addressee(
 
 
 def encode_message(value: object) -> Any:
-    data = encode(value, warn=log_once)
-    if problem := check_foreign(value, data):
-        log_once(codes.VALUE_CHANGED, f"a signal or answer changes: {problem}")
+    data = encode(value)
+    check_foreign(value, data).enforce("the signal or answer", log_once)
     return data
 
 

@@ -273,13 +273,8 @@ class Attempt(AttemptState):
         self.warn(codes.CLEANUP_FAILED, f"the cleanup may be incomplete: {problem}")
 
     def _encode_result(self, value: object, returns: Any) -> Any:
-        data = encode(value, returns, large=True, warn=None if self.versioned else self.warn)
-        verdict = check(value, data, returns)
-        # What a validator would change is right for a reader that does not use this type.
-        if (self.versioned and verdict.ambiguous) or (self.strict and verdict.refused(strict=True)):
-            raise ValueError(verdict.problem)
-        if verdict.problem:
-            self.warn(codes.VALUE_CHANGED, f"the handler's result changes: {verdict.problem}")
+        data = encode(value, returns, large=True)
+        check(value, data, returns).enforce("the handler's result", self.warn, self.lenient)
         return data
 
     async def failure_in(self, frame: Frame, error: BaseException) -> Message:

@@ -10,7 +10,7 @@ from .._errors import InterruptedStepError, StepError, text_of
 from .._jobs.defaults import with_recorded_defaults
 from .._jobs.journal import child_path, is_interruption
 from .._runtime.io import now
-from .._values.codec import Large, Message, decode, plain, shape_for
+from .._values.codec import Large, Message, decode, shape_for
 from .._values.renames import COMPLETE, find_renamed
 from . import check, dropped, transactions
 from .attempt import Attempt
@@ -354,23 +354,23 @@ class Call(CallState):
             code = codes.OUTPUT_REFUSED if is_own and self.attempt.strict else codes.STEP_CHANGED
             self.attempt.abort(self.where, code, f"{message}: {text_of(error)}")
         self._check_renaming(path, value, data, annotation)
-        value = with_recorded_defaults(self.attempt, path, value, data, annotation, hint)
+        value = with_recorded_defaults(
+            self.attempt, path, value, data, annotation, hint, self.was_done
+        )
         self.attempt.check_halted(self.where)
         return value
 
     def _check_renaming(self, path: str, value: object, data: Any, annotation: Any) -> None:
         attempt, journal, shape = self.attempt, self.attempt.journal, shape_for(annotation)
         subject = f"the recorded value of {path!r}"
-        if not shape.has_defaults:  # then a value that lacks a field does not decode
-            return
         check.suspect_renaming(attempt, subject, value, data, annotation)
         # Only what a step's own type has written proves that the type has changed.
         if COMPLETE not in journal.hints(path):
             return
-        if found := find_renamed(value, plain(data), shape, complete=True):
+        if found := find_renamed(value, data, shape, complete=True):
             advice = "keep the old name as an alias, or declare both fields for the jobs in flight"
             message = f"{subject} {found}: {advice}"
-            if attempt.strict:
+            if not attempt.lenient:
                 attempt.abort(self.where, codes.STEP_CHANGED, message)
             journal.renamed = message
             attempt.warn(codes.VALUE_CHANGED, message, path)

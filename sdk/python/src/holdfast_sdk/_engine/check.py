@@ -10,7 +10,7 @@ from typing import Any
 
 from .._errors import ClusterError
 from .._transport.transport import CHECK_VARIABLE
-from .._values.codec import plain, shape_for
+from .._values.codec import shape_for
 from .._values.renames import find_renamed
 from .attempt import Attempt, attempt_of
 from .frames import Position, position
@@ -36,7 +36,7 @@ def suspect_renaming(
     """Notes a field that seems renamed. Only a check does: the sender may always have done that."""
     if not attempt.transport.checking:
         return
-    if found := find_renamed(value, plain(data), shape_for(annotation), complete=False):
+    if found := find_renamed(value, data, shape_for(annotation), complete=False):
         advice = "if it was renamed, keep the old name as an alias; if not, declare both fields"
         attempt.journal.renamed = f"{subject} {found}: {advice}"
 

@@ -92,7 +92,7 @@ class Continuation:
         definition = self._attempt.kind.handler.definition
         data = encode(input, definition.input_type, large=True)
         decode(data, definition.input_type)  # or no attempt of the next generation could start
-        check_input(definition, input, field_for("input", data), self._attempt.warn, tolerant=False)
+        check_input(definition, input, field_for("input", data), self._attempt.warn)
         # Nothing shows whether the handler has computed such a field from its own, converted input.
         if conversions := conversions_in(data, definition.input_type):
             raise ValueError(str(conversions[0]))
@@ -103,13 +103,13 @@ class Continuation:
         return conversions_in(self.input, self._attempt.kind.handler.definition.input_type)
 
     def check_child(self, where: Position, spec: Message) -> None:
-        """Fails a strict job, or warns, if a child of the job's kind gets a converted input."""
+        """Fails the job if a child of the job's kind gets a converted input."""
         attempt, data = self._attempt, spec.get("large_input") or spec["input"]
         if spec["kind"] != attempt.lease.job["kind"]:
             return
         if conversion := passed_on(self._conversions, data):
             message = f"the input of {spec['kind']!r} changes: {conversion}"
-            if attempt.strict:
+            if not attempt.lenient:
                 attempt.abort(where, codes.OUTPUT_REFUSED, message)
             attempt.warn(codes.VALUE_CHANGED, message)
 

@@ -108,7 +108,7 @@ class BaseRun(Generic[NextInput]):
         """A UUID for the current step, which is the same in every attempt and on every worker.
 
         Read it in the step's function, and pass it on: a task belongs to the step that started it.
-        Reading it after that step has returned fails a strict job with "invalid_step".
+        Reading it after that step has returned fails the job with "invalid_step".
         """
         attempt, frame = self._attempt, self._where.frame
         if not frame.path:
@@ -124,7 +124,7 @@ class BaseRun(Generic[NextInput]):
         message = f"{problem}: read it in the function of each step, and pass it on"
         # An interrupted function had no chance to wait for its tasks and threads, and neither had
         # one that has failed: `gather` raises the first error while the other tasks keep running.
-        if not attempt.strict or frame.interrupted or not frame.succeeded:
+        if attempt.lenient or frame.interrupted or not frame.succeeded:
             attempt.warn(codes.STALE_KEY, message, frame.path)
             return
         attempt.fail(codes.INVALID_STEP, message)  # the caller's error may never reach the handler
@@ -146,7 +146,7 @@ class BaseRun(Generic[NextInput]):
         """Reports progress in the background. `get` and the console show the latest value."""
         attempt, where = self._attempt, self._where
         try:
-            data = encode(value, warn=None if attempt.versioned else attempt.warn)
+            data = encode(value)
         except ValueError as error:
             attempt.abort(where, codes.OUTPUT_REFUSED, f"cannot store the progress: {error}")
 
@@ -392,10 +392,10 @@ class Run(BaseRun[NextInput], metaclass=ABCMeta):
         A `compensating` child undoes other work, so the cancellation of this job does not reach it.
         """
         attempt, where, definition = self._attempt, self._where, definition_of(job)
-        tolerant = not attempt.versioned
-        spec = job_spec(definition, input, options, warn=attempt.warn if tolerant else None)
-        if not attempt.journal.has(where.scope, name):  # a recorded child is past these checks
-            check_input(definition, input, spec, attempt.warn, tolerant)
+        stored = attempt.journal.has(where.scope, name)
+        spec = job_spec(definition, input, options, stored=stored)
+        if not stored:
+            check_input(definition, input, spec, attempt.warn)
             attempt.continuation.check_child(where, spec)
         spawn = {
             "job": spec,

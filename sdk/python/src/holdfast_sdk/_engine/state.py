@@ -42,7 +42,7 @@ class AttemptState(ABC):
         self.replay_timeout = min(delays.expiry, self.timeout / 8)
         self.strict: bool = lease.job["strict"]
         self.versioned = bool(lease.job.get("handler_version"))
-        """Unlike `strict`, it never changes. Without it, most mistakes are only warnings."""
+        """Unlike `strict`, it never changes."""
         self.journal = Journal()
         track_tasks(self.loop)
         self.tasks = Tasks()
@@ -251,6 +251,11 @@ class AttemptState(ABC):
                 break
 
     # What a part needs from the parts above it.
+
+    @property
+    def lenient(self) -> bool:
+        """An operator has run `job release --lenient`, so some mistakes are only warnings."""
+        return self.versioned and not self.strict
 
     @abstractmethod
     def warn(self, code: str, message: str, place: str = "") -> None:

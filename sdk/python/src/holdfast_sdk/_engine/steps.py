@@ -76,15 +76,11 @@ async def step(
     attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
-        tolerant = not attempt.versioned and not backend
-        data = encode(value, returns, large=True, warn=attempt.warn if tolerant else None)
+        data = encode(value, returns, large=True)
         verdict = check(value, data, returns, hinted=True, versioned=attempt.versioned)
-        if verdict.refused(attempt.strict) and not tolerant:
-            raise ValueError(verdict.problem)
-        if verdict.problem:
-            attempt.warn(
-                codes.VALUE_CHANGED, f"the result of {path!r} changes: {verdict.problem}", path
-            )
+        verdict.enforce(
+            f"the result of {path!r}", attempt.warn, attempt.lenient and not verdict.wrong
+        )
         fields = field_for("result", data)
         if hints or verdict.hints:
             fields["hints"] = (hints or {}) | (verdict.hints or {})
@@ -402,7 +398,7 @@ async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
     is_new = path not in attempt.journal.calls
     needs_prompt = is_new or (prompt.approvers is not None and not attempt.journal.done(path))
     try:
-        payload = encode_payload(prompt.payload)
+        payload = encode_payload(prompt.payload, stored=not is_new)
         if needs_prompt:
             record["prompt"] = prompt_message(prompt, payload, annotation)
     except (TypeError, ValueError) as error:

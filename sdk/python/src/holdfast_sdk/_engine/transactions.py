@@ -70,7 +70,7 @@ async def _report(
     message = f"{problem}: {_ADVICE}"
     # A job must not fail because another one has opened a transaction on a shared connection.
     foreign = transaction.job_id not in (None, attempt.lease.job_id) and transaction.is_explicit()
-    if attempt.strict and not foreign:
+    if not attempt.lenient and not foreign:
         attempt.fail(codes.INVALID_STEP, message)
         # `abort` would raise before the handler is canceled, which would then cut off its rollback.
         await asyncio.sleep(0)

@@ -42,6 +42,8 @@ class Reader(Protocol):
     strict: bool
 
     @property
+    def lenient(self) -> bool: ...
+    @property
     def defaults(self) -> dict[str, Message]:
         """The records that may not be stored yet, by path."""
 
@@ -51,17 +53,24 @@ class Reader(Protocol):
 
 
 def with_recorded_defaults(
-    attempt: Reader, path: str, value: Any, data: Any, annotation: Any, hint: Message | None = None
+    attempt: Reader,
+    path: str,
+    value: Any,
+    data: Any,
+    annotation: Any,
+    hint: Message | None = None,
+    replayed: bool = False,
 ) -> Any:
     """Returns `value`, which `data` has decoded to, with the generated parts that it had first.
 
     `path` is that of the call that has the value, or empty for the input. It may fail the attempt.
     Validators may have derived one part from another, so it restores either all parts or none.
+    A value that an earlier attempt has accepted is `replayed`, and only a strict job rejects it.
     """
     shape = shape_for(annotation)
     if not shape.has_factories and not shape.has_validators:
         return value
-    pins, sums, next_path = _recorded_for(attempt, path)
+    pins, sums, next_path, enforced = _recorded_for(attempt, path)
     again, leaves = value, []
     with contextlib.suppress(Exception):  # a validator or an __eq__ may raise anything
         again = decode(data, annotation, hint)
@@ -73,7 +82,8 @@ def with_recorded_defaults(
     for name, group in fields.items():
         if name in sums and set(sums[name]).isdisjoint(digests_of(group)):
             field = group[0].field if group[0].field == group[-1].field else ""
-            _report(attempt, codes.STEP_CHANGED, path, field, _HAS_CHANGED)
+            lenient = attempt.lenient or not (enforced or attempt.strict)
+            _report(attempt, codes.STEP_CHANGED, path, field, _HAS_CHANGED, lenient)
             return again if shape.has_validators else value
 
     news = {name: group for name, group in fields.items() if name not in sums}
@@ -95,7 +105,8 @@ def with_recorded_defaults(
         unrecorded = _record(attempt, next_path, digests, varying, guessed)
     if unrecorded is None:
         return value
-    _report(attempt, codes.OUTPUT_REFUSED, path, unrecorded.field, problem)
+    lenient = attempt.lenient or (replayed and not attempt.strict)
+    _report(attempt, codes.OUTPUT_REFUSED, path, unrecorded.field, problem, lenient)
     return again
 
 
@@ -146,9 +157,9 @@ def _is_time(value: object) -> bool:
     return is_timestamp or isinstance(value, date | time)
 
 
-def _recorded_for(attempt: Reader, path: str) -> tuple[dict[Place, Any], _Digests, str]:
+def _recorded_for(attempt: Reader, path: str) -> tuple[dict[Place, Any], _Digests, str, bool]:
     """Also returns the path for the next record, which is needed if a deploy has added defaults."""
-    pins, sums = dict[Place, Any](), _Digests()
+    pins, sums, enforced = dict[Place, Any](), _Digests(), True
     for number in itertools.count(1):
         record_path = f"holdfast.defaults/work.{hash_of(path)} {number}"
         recorded = attempt.journal.calls.get(record_path, {}).get("value")
@@ -157,7 +168,8 @@ def _recorded_for(attempt: Reader, path: str) -> tuple[dict[Place, Any], _Digest
             break
         pins |= {tuple(place): data for place, data, *_ in recorded["parts"]}
         sums |= recorded.get("python", {})  # another language decodes the value differently
-    return pins, sums, record_path
+        enforced &= "enforced" in recorded  # 0.7.0 has let a job without a version proceed
+    return pins, sums, record_path, enforced
 
 
 def _record(
@@ -175,7 +187,7 @@ def _record(
         del pins[len(varying) :]
     if len(dumps(pins)) > _MAX_RECORD_BYTES:
         return next(iter(varying), None)
-    attempt.record_defaults(path, {"parts": pins, "python": digests})
+    attempt.record_defaults(path, {"parts": pins, "python": digests, "enforced": True})
     return None
 
 
@@ -244,12 +256,12 @@ def _restore(value: Any, pins: dict[Place, Any]) -> Any:
     return rebuild(value, parts)
 
 
-def _report(attempt: Reader, code: str, path: str, field: str, problem: str) -> None:
+def _report(attempt: Reader, code: str, path: str, field: str, problem: str, lenient: bool) -> None:
     what = f"the value of {path!r}" if path else "the input"
     if field:
         what = f"the field {field!r} of {what}"
     message = f"{what} {problem} compute it in a step"
-    if attempt.strict:
-        attempt.fail(code, message)
-    else:
+    if lenient:
         attempt.warn(codes.VALUE_CHANGED, message)
+    else:
+        attempt.fail(code, message)

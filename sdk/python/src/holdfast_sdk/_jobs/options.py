@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Generic, TypedDict, TypeVar
 
-from .. import codes
 from .._values.codec import Duration, Message, Warn, encode, field_for, milliseconds
 from .._values.round_trip import check, check_foreign, log_once
 from .amounts import BUDGET_FLAGS, valid_amounts, valid_flag
@@ -106,8 +105,7 @@ class JobDefinition(Generic[In, Out]):
     input_type: type[In]
     result_type: type[Out]
     options: JobOptions = field(default_factory=JobOptions)
-    _strict: bool | None = field(default=None, init=False, repr=False, compare=False)
-    """Whether its handler has a version, or None if that handler is in another application."""
+    _has_handler: bool = field(default=False, init=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -157,26 +155,12 @@ def _failure_kind(handler: object) -> str:
 
 
 def check_input(
-    job: JobDefinition[Any, Any],
-    input: object,
-    spec: Message,
-    warn: Warn = log_once,
-    tolerant: bool = True,
+    job: JobDefinition[Any, Any], input: object, spec: Message, warn: Warn = log_once
 ) -> None:
-    """Raises ValueError, or warns, if the handler would not get the input as it is.
-
-    If the caller is `tolerant`, it raises only for a handler with a version.
-    """
-    data, what = spec.get("large_input") or spec["input"], f"the input of {job.kind!r} changes"
-    if job._strict is None:
-        problem = check_foreign(input, data, job.input_type)
-    else:
-        verdict = check(input, data, job.input_type)
-        problem = verdict.problem
-        if verdict.refused(job._strict) and (job._strict or not tolerant):
-            raise ValueError(f"{what}: {problem}")
-    if problem:
-        warn(codes.VALUE_CHANGED, f"{what}: {problem}")
+    """Raises ValueError, or warns, if the handler would not get the input as it is."""
+    data = spec.get("large_input") or spec["input"]
+    verdict = (check if job._has_handler else check_foreign)(input, data, job.input_type)
+    verdict.enforce(f"the input of {job.kind!r}", warn)
 
 
 def job_spec(
@@ -184,12 +168,12 @@ def job_spec(
     input: object,
     overrides: JobOptions,
     large: bool = True,
-    warn: Warn | None = log_once,
+    stored: bool = False,
 ) -> Message:
     """Returns a JobSpec. The node validates the values of the options."""
     options: Message = {**job.options, **overrides}
     check_options(options, JobOptions)
-    data = encode(input, job.input_type, large, warn=None if job._strict else warn)
+    data = encode(input, job.input_type, large, stored)
     spec: Message = {"kind": job.kind} | field_for("input", data)
     if options.get("once") is None:  # None clears other defaults, but must not allow a second run
         options["once"] = job.options.get("once")

@@ -10,7 +10,7 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaWarningKind
 
 from .._errors import text_of
 from .._values.codec import Large, Message, adapter_for, dumps, encode
-from .._values.parts import has_colliding_keys, objects_in, parts_of
+from .._values.parts import DICTS, has_colliding_keys, objects_in, parts_of
 from .validation import check_depth, check_text
 
 MAX_TITLE_BYTES = 1 << 10
@@ -53,11 +53,11 @@ def valid_approvers(names: object, option: str = "approvers") -> list[str] | Non
     return list(names)
 
 
-def encode_payload(payload: object) -> Any:
+def encode_payload(payload: object, stored: bool = False) -> Any:
     """Raises ValueError rather than cut it, because a person must see all that they approve."""
-    if any(isinstance(each, dict) and has_colliding_keys(each) for each in objects_in(payload)):
+    if not stored and any(map(has_colliding_keys, objects_in(payload))):
         raise ValueError('its payload has two keys that are the same in JSON, like 1 and "1"')
-    return None if payload is None else _encode("its payload", payload, _MAX_PAYLOAD_BYTES)
+    return None if payload is None else _encode("its payload", payload, _MAX_PAYLOAD_BYTES, stored)
 
 
 def prompt_message(prompt: Prompt, payload: Any, answer_type: Any) -> Message:
@@ -90,9 +90,9 @@ def schema_message(prompt: Prompt, answer_type: Any) -> Message:
     return message
 
 
-def _encode(what: str, value: object, limit: int) -> Any:
+def _encode(what: str, value: object, limit: int, stored: bool = False) -> Any:
     try:
-        data = encode(value, large=True)
+        data = encode(value, large=True, stored=stored)
     except Exception as error:
         raise ValueError(f"{what} cannot be stored: {error}") from error
     text = data.text if isinstance(data, Large) else dumps(data)
@@ -190,7 +190,7 @@ def _sort_key(data: Any, has_sets: bool) -> str:
 
 def _parts(value: object) -> dict[Any, object]:
     parts = parts_of(value) or {}
-    return {key: pair[1] for key, pair in parts.items()} if isinstance(value, dict) else parts
+    return {key: pair[1] for key, pair in parts.items()} if isinstance(value, DICTS) else parts
 
 
 def _has_set(value: object) -> bool:

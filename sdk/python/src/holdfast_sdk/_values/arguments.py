@@ -20,11 +20,13 @@ from itertools import chain, combinations, islice, repeat
 from numbers import Number
 from pathlib import PurePath
 from re import Pattern
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
+
+from .parts import DICTS
 
 _LITERALS = frozenset([type(None), bool, int, float, str, bytes])
 _SCALARS = (date, time, timedelta, Decimal, UUID)
@@ -43,16 +45,36 @@ _EMPTY = ("None", "False", "0", "0.0", "''", "[]", "{}")
 MAX_SUBSETS = 256
 
 Fields = set[tuple[type, str]]
-_Omits = Callable[[Any, str], bool] | None
-"""Says whether a field of a dataclass or model does not count."""
 
 
-def digest_of(args: tuple[object, ...], omits: _Omits = None) -> str:
+class _Rules(NamedTuple):
+    """What counts for a digest."""
+
+    omits: Callable[[Any, str], bool] | None = None
+    """Says whether a field of a dataclass or model does not count."""
+    frozendicts: bool = True
+    immutables: bool = False
+
+
+_ARGUMENTS = _Rules()
+
+
+def digest_of(args: tuple[object, ...], rules: _Rules = _ARGUMENTS) -> str:
     try:
-        text = _describe(args, [], omits)
+        text = _describe(args, [], rules)
     except RecursionError:  # a cycle
         text = ""
     return hashlib.blake2b(text.encode(errors="replace"), digest_size=8).hexdigest()
+
+
+def item_digest(item: object) -> str:
+    """Omits the fields that hold their defaults, so that a deploy can add one."""
+    return digest_of((item,), _Rules(_holds_default, immutables=True))[:12]
+
+
+def predates_frozendicts(args: tuple[object, ...], recorded: str) -> bool:
+    """The digests that 0.7.0 has stored do not count a frozendict."""
+    return digest_of(args, _Rules(frozendicts=False)).startswith(recorded)
 
 
 def added_fields(args: tuple[object, ...], recorded: str, known: Fields, limit: int) -> Fields:
@@ -72,10 +94,10 @@ def added_fields(args: tuple[object, ...], recorded: str, known: Fields, limit: 
         return False
 
     def matches(omitted: Fields) -> bool:
-        digest = digest_of(args, lambda record, name: (type(record), name) in omitted)
+        digest = digest_of(args, _Rules(lambda record, name: (type(record), name) in omitted))
         return digest.startswith(recorded)
 
-    digest_of(args, visit)
+    digest_of(args, _Rules(visit))
     fields = [field for field in reversed(has_default) if has_default[field]]
     subsets = (set(each) for size in range(len(fields)) for each in combinations(fields, size + 1))
     tries = chain([set(fields) & known, set(fields) - given], islice(subsets, limit))
@@ -96,28 +118,31 @@ def _holds_default(record: Any, name: str) -> bool:
     return text not in _EMPTY and text == _describe(value, [])
 
 
-def _describe(value: Any, others: list[object], omits: _Omits = None) -> str:
+def _describe(value: Any, others: list[object], rules: _Rules = _ARGUMENTS) -> str:
     """Returns a text that is the same in every process. It adds what is no data to `others`."""
     if type(value) in _LITERALS:
         return ascii(value)
     if isinstance(value, list | tuple):
         if _LITERALS.issuperset(map(type, value)):
             return f"[{','.join(map(ascii, value))}]"
-        return f"[{','.join([_describe(item, others, omits) for item in value])}]"
-    if isinstance(value, dict | set | frozenset):
-        items = value.items() if isinstance(value, dict) else value
-        return f"{{{','.join(sorted([_describe(item, others, omits) for item in items]))}}}"
+        return f"[{','.join([_describe(item, others, rules) for item in value])}]"
+    is_dict = isinstance(value, DICTS if rules.frozendicts else dict)
+    if is_dict or isinstance(value, set | frozenset):
+        items = value.items() if is_dict else value
+        return f"{{{','.join(sorted([_describe(item, others, rules) for item in items]))}}}"
     if isinstance(value, Enum):
         return str(value.name)  # an empty flag has none
     if isinstance(value, _SCALARS):
         return str(value)
-    if text := _describe_record(value, omits):
+    if rules.immutables and _is_immutable(value) and not isinstance(value, tzinfo):
+        return str(value)  # that of a time zone may have its address
+    if text := _describe_record(value, rules):
         return text
     others.append(value)
     return "?"
 
 
-def _describe_record(value: object, omits: _Omits) -> str:
+def _describe_record(value: object, rules: _Rules) -> str:
     """Empty fields do not count, so that a deploy can add an optional one."""
     if isinstance(value, BaseModel):
         names = list(type(value).model_fields)
@@ -125,10 +150,10 @@ def _describe_record(value: object, omits: _Omits) -> str:
         names = [field.name for field in dataclasses.fields(value)]
     else:
         return ""
-    if omits:
-        names = [name for name in names if not omits(value, name)]
+    if rules.omits:
+        names = [name for name in names if not rules.omits(value, name)]
     others: list[object] = []
-    texts = {name: _describe(getattr(value, name, None), others, omits) for name in sorted(names)}
+    texts = {name: _describe(getattr(value, name, None), others, rules) for name in sorted(names)}
     fields = [f"{name}={text}" for name, text in texts.items() if text not in _EMPTY]
     return "" if others else f"{{{','.join(fields)}}}"
 
@@ -165,8 +190,8 @@ def _copy(value: Any, unshared: list[object] | None) -> Any:
         return type(value)(map(_copy, value, repeat(unshared)))
     if type(value) is partial:
         return copy_bound(value, unshared)
-    if type(value) is dict:
-        return {key: _copy(item, unshared) for key, item in value.items()}
+    if type(value) in DICTS:
+        return type(value)({key: _copy(item, unshared) for key, item in value.items()})
     others: list[object] = []
     _describe(value, others)
     if not others:
@@ -185,8 +210,8 @@ def _copy(value: Any, unshared: list[object] | None) -> Any:
 
 def _leaves_of(value: object) -> Iterator[object]:
     """Also visits the attributes that are not fields, where a client may keep its connection."""
-    if isinstance(value, list | tuple | dict | set | frozenset):
-        for item in value.items() if isinstance(value, dict) else value:
+    if isinstance(value, list | tuple | dict | frozendict | set | frozenset):
+        for item in value.items() if isinstance(value, DICTS) else value:
             yield from _leaves_of(item)
     elif _is_plain_record(value):
         yield from _leaves_of(object.__getstate__(value))

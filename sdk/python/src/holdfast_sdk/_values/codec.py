@@ -13,9 +13,9 @@ from typing import Any, get_args, get_origin
 
 from pydantic import TypeAdapter
 
-from .. import codes
 from .aliases import check_aliases
 from .hints import Source, restore, unpack
+from .parts import DICTS
 from .shapes import Shape
 
 Message = dict[str, Any]
@@ -30,7 +30,7 @@ Warn = Callable[[str, str], None]
 MAX_VALUE_BYTES = 1 << 20
 _MAX_LARGE_BYTES = 64 << 20
 _MAX_VERBATIM_LENGTH = MAX_VALUE_BYTES // 8
-_COLLECTIONS = (dict, list, tuple, set, frozenset)
+_COLLECTIONS = (*DICTS, list, tuple, set, frozenset, deque)
 
 
 @dataclass(eq=False, repr=False)
@@ -106,12 +106,10 @@ def is_verbatim(value: object, annotation: Any) -> bool:
     return value is None or type(value) is bool
 
 
-def encode(
-    value: object, annotation: Any = Any, large: bool = False, warn: Warn | None = None
-) -> Any:
+def encode(value: object, annotation: Any = Any, large: bool = False, stored: bool = False) -> Any:
     """Returns plain JSON data, or a Large if that is allowed. Raises ValueError if it cannot.
 
-    With `warn`, it accepts NaN and secrets inside a deque or an iterator.
+    A value that is already `stored` may have NaN and secrets, or its job could not replay.
     """
     if is_verbatim(value, annotation):
         return value
@@ -121,8 +119,9 @@ def encode(
         size = f"{len(text)} bytes of JSON"
         raise ValueError(f"the value has {size}, over the limit of {limit >> 20} MiB")
     # This is what pydantic writes for a secret, and for NaN.
-    if (masked := b'"**********"' in text) or b"null" in text:
-        _reject_lost(adapter.dump_python(value, round_trip=True, warnings=False), masked, warn)
+    masked = b'"**********"' in text
+    if (masked or b"null" in text) and not stored:
+        _reject_lost(adapter.dump_python(value, round_trip=True, warnings=False), masked)
     data = None
     if b"NaN" in text or b"Infinity" in text:
         data = json.loads(text, parse_constant=lambda name: _reject_lost(float(name), masked))
@@ -131,21 +130,14 @@ def encode(
     return data if len(text) <= MAX_VALUE_BYTES else Large(text)
 
 
-def _reject_lost(data: Any, masked: bool, warn: Warn | None = None) -> None:
+def _reject_lost(data: Any, masked: bool) -> None:
     if isinstance(data, float) and not math.isfinite(data):
         raise ValueError(f"JSON cannot represent {data}")
     if masked and hasattr(data, "get_secret_value"):
         raise ValueError("a secret would be stored as asterisks: store a reference to it instead")
-    if isinstance(data, _COLLECTIONS):
-        for item in data.values() if isinstance(data, dict) else data:
-            _reject_lost(item, masked, warn)
-    elif isinstance(data, deque) or hasattr(data, "__next__"):
-        try:
-            _reject_lost(list(data), masked)
-        except ValueError as error:
-            if warn is None:
-                raise
-            warn(codes.VALUE_CHANGED, f"an item of a deque or an iterator changes: {error}")
+    if isinstance(data, _COLLECTIONS) or hasattr(data, "__next__"):
+        for item in data.values() if isinstance(data, DICTS) else data:
+            _reject_lost(item, masked)
 
 
 def plain(data: Any) -> Any:

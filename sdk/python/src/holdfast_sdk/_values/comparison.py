@@ -2,7 +2,7 @@
 
 import marshal
 from collections import Counter, defaultdict, deque
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, time
 from enum import Enum
@@ -26,6 +26,7 @@ from .hints import (
 )
 from .iterators import Drained
 from .parts import (
+    DICTS,
     SCALARS,
     Parts,
     has_colliding_keys,
@@ -111,7 +112,7 @@ class Comparison:
         return hint
 
     def check_keys(self, values: Iterable[object], name: str = "the value") -> None:
-        if any(isinstance(each, dict) and has_colliding_keys(each) for each in values):
+        if any(map(has_colliding_keys, values)):
             self.wrong.append(f"two keys in {name} are the same in JSON: use keys of one type")
 
     def _compare_behavior(self, original: object, decoded: object, place: Place) -> None:
@@ -175,7 +176,7 @@ class Comparison:
         source = place.source
         bare = restore(read_bare(decoded, source.data, source.shape), source, {})
         # The validators of a dict's keys are skipped when its parts are compared.
-        stored = stored_parts(bare, source._replace(exposed=False)) if type(bare) is dict else None
+        stored = stored_parts(bare, source._replace(exposed=False)) if type(bare) in DICTS else None
         if not _is_alike(original, stored or bare):
             if not _is_same_instant(original, decoded):
                 change = f"{place.name} is stored as another value"
@@ -223,14 +224,14 @@ class Comparison:
         before, after = parts_of(original), stored_parts(decoded, source)
         if before is None or after is None:
             return
-        if isinstance(original, dict):
+        if isinstance(original, DICTS):
             self.check_keys([original], place.name)
-            dropped = isinstance(decoded, dict) and len(after) < len(before)
+            dropped = isinstance(decoded, DICTS) and len(after) < len(before)
             if dropped and not place.validated and not source.exposed:
                 self.lost.append(f"{place.name} has keys that its type drops: declare them")
             if is_record(decoded):
                 before = _by_field(original, decoded, after, source.shape)
-        elif isinstance(decoded, dict):
+        elif isinstance(decoded, DICTS):
             return
         elif isinstance(decoded, list | tuple) and place.validated and len(after) > 1:
             moved = list(after) != sorted(after) or _may_be_shuffled(decoded, source)
@@ -287,7 +288,9 @@ def _is_conversion(original: object, decoded: object, shape: Shape) -> bool:
     return not shape.declares(original) or (shape.converts and not shape.declares(decoded))
 
 
-def _by_field(original: Parts, record: object, names: Iterable[str], shape: Shape) -> Parts:
+def _by_field(
+    original: Mapping[Any, Any], record: object, names: Iterable[str], shape: Shape
+) -> Parts:
     """Returns the values of a dict by the names of the fields that they have become."""
     keys = {shape.part(type(record), name).alias: name for name in names}
     return {keys.get(key, key): value for key, value in original.items()}
@@ -330,7 +333,7 @@ def _may_be_shuffled(items: object, source: Source) -> bool:
 
 def _is_replaced(original: Any, decoded: Any, source: Source) -> bool:
     """Reports whether a validator further out has changed it, other than in its items."""
-    if type(original) in (dict, list, tuple) and type(decoded) is type(original):
+    if type(original) in (*DICTS, list, tuple) and type(decoded) is type(original):
         return False
     found = (fingerprint(each, source.shape) for each in source.shape.read_layers(source.data))
     return fingerprint(decoded, source.shape) not in found

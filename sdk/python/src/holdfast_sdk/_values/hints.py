@@ -28,7 +28,7 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel
 
-from .parts import SCALARS, Parts, has_fixed_hash, is_record, locate, parts_of, rebuild
+from .parts import DICTS, SCALARS, Parts, has_fixed_hash, is_record, locate, parts_of, rebuild
 from .sets import class_of, ordered
 from .shapes import ABSENT, Shape
 
@@ -87,7 +87,7 @@ def stored_parts(value: Any, source: Source) -> Parts | None:
     data, parts = source.data, parts_of(value)
     if not parts or is_record(value) or source.shape.has_typed_dict:
         return parts
-    if isinstance(value, dict) and isinstance(data, dict):
+    if isinstance(value, DICTS) and isinstance(data, dict):
         if not source.exposed and len(data) == len(parts):
             return dict(zip(data, parts.values(), strict=True))
         stored, found = list(data), [key if key in data else None for key in parts]

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .parts import SCALARS, is_record, locate, objects_in, parts_of, rebuild
+from .parts import DICTS, SCALARS, is_record, locate, objects_in, parts_of, rebuild
 from .sets import ordered
 from .shapes import ABSENT, Shape
 
@@ -56,7 +56,7 @@ def _snapshot(item: Any, outer: tuple[int, ...] = ()) -> Any:
     if type(item) in SCALARS or id(item) in outer:  # encoding rejects a cycle
         return item
     outer = (*outer, id(item))
-    if isinstance(item, dict):
+    if isinstance(item, DICTS):
         return {key: _snapshot(each, outer) for key, each in item.items()}
     if isinstance(item, set):
         return ordered(item, item)

@@ -119,8 +119,11 @@ def hash_of(text: str) -> str:
 
 
 def all_parts(value: Any) -> Parts | None:
-    """Like `parts_of`, but with private attributes. A set has no places, and counts as one."""
-    if type(value) in SCALARS or isinstance(value, set | frozenset | Iterator):
+    """Like `parts_of`, but with private attributes. A set has no places, and counts as one.
+
+    So does a frozendict, because journals have digests of it as a whole.
+    """
+    if type(value) in SCALARS or isinstance(value, set | frozenset | frozendict | Iterator):
         return None
     parts = parts_of(value)
     return {**(parts or {}), **private_of(value)} if is_record(value) else parts

@@ -5,9 +5,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from .. import codes
-from .codec import Warn
-from .parts import is_record, objects_in, parts_of
+from .parts import DICTS, is_record, objects_in, parts_of
 
 _ADVICE = (
     "leave the argument unchanged, return the new value from a function with a return annotation,"
@@ -21,18 +19,15 @@ class LostChanges:
         self._function = function.func if isinstance(function, partial) else function
         self._states = [(each, _state_of(each)) for each in copies]
 
-    def exclude_returned(self, result: object) -> None:
-        """The change to a copy that the result contains is stored with that result."""
+    def problem(self, result: object) -> str:
+        """Names no value, which may be a secret. A copy in the result is stored with its change."""
         returned = _identities_in(result)
-        self._states = [(each, state) for each, state in self._states if id(each) not in returned]
-
-    def report(self, warn: Warn) -> None:
-        """Names no value, which may be a secret, and no path, so that a loop gets one warning."""
-        changed = {type(each).__name__ for each, state in self._states if _differs(each, state)}
         function = getattr(self._function, "__qualname__", type(self._function).__name__)
-        for name in sorted(changed):
-            problem = f"the step function {function} has changed its copy of an instance of {name}"
-            warn(codes.VALUE_CHANGED, f"{problem}, so the change is lost: {_ADVICE}")
+        for each, state in self._states:
+            if id(each) not in returned and _differs(each, state):
+                change = f"has changed its copy of an instance of {type(each).__name__}"
+                return f"the step function {function} {change}, so the change is lost: {_ADVICE}"
+        return ""
 
 
 def _identities_in(result: object) -> set[int]:
@@ -65,7 +60,7 @@ def _state_of(value: Any) -> Any:
             if not hasattr(getattr(type(value), name, None), "__get__")
         }
         return type(value), _state_of(attributes | (parts_of(value) or {}))
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         return {key: _state_of(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
         return list(map(_state_of, value))

@@ -18,7 +18,8 @@ from .shapes import ABSENT, Part, Shape
 Parts = dict[Any, Any]
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
-_CONTAINERS = (dict, list, tuple)
+DICTS = (dict, frozendict)
+_CONTAINERS = (*DICTS, list, tuple)
 
 
 def is_record(value: object) -> bool:
@@ -38,13 +39,14 @@ def objects_in(value: object) -> Iterator[Any]:
         yield each
         if isinstance(each, _CONTAINERS) and id(each) not in seen:
             seen.add(id(each))
-            items = each.values() if isinstance(each, dict) else each
+            items = each.values() if isinstance(each, DICTS) else each
             pending += [item for item in items if type(item) not in SCALARS]
 
 
-def has_colliding_keys(mapping: dict[Any, Any]) -> bool:
-    """Reports whether two keys are the same in JSON, like 1 and "1"."""
-    return len(set(map(type, mapping))) > 1 and len(set(map(_json_key, mapping))) < len(mapping)
+def has_colliding_keys(value: Any) -> bool:
+    """Reports whether it is a dict with two keys that are the same in JSON, like 1 and "1"."""
+    is_mixed = isinstance(value, DICTS) and len(set(map(type, value))) > 1
+    return is_mixed and len(set(map(_json_key, value))) < len(value)
 
 
 def parts_of(value: Any) -> Parts | None:
@@ -52,7 +54,7 @@ def parts_of(value: Any) -> Parts | None:
 
     It returns None for a value without parts, and consumes an iterator.
     """
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         return {_json_key(pair[0]): pair for pair in value.items()}
     if is_record(value):
         return _fields_of(value)
@@ -112,7 +114,7 @@ def locate(value: object, key: Any, data: Any, shape: Shape) -> tuple[Part, Any]
     if isinstance(key, int):
         present = isinstance(data, list) and key < len(data)
         return shape.part(list, key), data[key] if present else ABSENT
-    is_mapping = isinstance(value, dict)
+    is_mapping = isinstance(value, DICTS)
     part = shape.part(dict if is_mapping else type(value), key)
     if key == "root" and isinstance(value, RootModel):
         return part, data

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from pydantic import RootModel
 
+from .codec import plain
 from .parts import Parts, is_record, locate, parts_of
 from .shapes import ABSENT, Shape
 
@@ -22,6 +23,7 @@ A dict may have had others from the start, and so may any result of 0.3.0, which
 
 
 class _Mismatch(NamedTuple):
+    record: object
     unknown: list[str]
     absent: Parts
     """The declared fields that the JSON lacks, with their defaults."""
@@ -37,12 +39,28 @@ def find_renamed(value: object, data: Any, shape: Shape, complete: bool) -> str:
 
     `complete` means that `data` had all fields when it was written, even the optional ones.
     """
-    for unknown, absent in _mismatches(value, data, shape):
+    if not shape.has_defaults:  # then a value that lacks a field does not decode
+        return ""
+    for record, unknown, absent in _mismatches(value, plain(data), shape):
         expected = [name for name, default in absent.items() if complete or default is not None]
-        if unknown and expected:
+        if unknown and expected and (complete or not _ignores_extra(record)):
             found = f"has the field {unknown[0]!r}, which its type lacks"
             return f"{found}, and lacks the field {expected[0]!r}"
     return ""
+
+
+def reject_renamed_input(value: object, data: Any, shape: Shape) -> None:
+    if found := find_renamed(value, data, shape, complete=False):
+        raise ValueError(
+            f"it {found}. If the field was renamed, keep the old name as an alias."
+            ' To accept such inputs, give the class ConfigDict(extra="ignore")'
+        )
+
+
+def _ignores_extra(record: object) -> bool:
+    """Ignoring is also pydantic's default, so only an explicit setting counts."""
+    config = getattr(record, "model_config", None) or getattr(record, "__pydantic_config__", None)
+    return bool(config and config.get("extra") == "ignore")
 
 
 def _mismatches(value: object, data: Any, shape: Shape) -> Iterator[_Mismatch]:
@@ -62,7 +80,7 @@ def _mismatches(value: object, data: Any, shape: Shape) -> Iterator[_Mismatch]:
     if isinstance(data, dict) and _reads_only(value, known):
         unknown = [key for key, item in data.items() if key not in known and item is not None]
         if unknown or absent:
-            yield _Mismatch(unknown, absent)
+            yield _Mismatch(value, unknown, absent)
 
 
 def _reads_only(value: object, names: set[Any]) -> bool:

@@ -5,8 +5,9 @@ import functools
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from .. import codes
 from .._runtime.io import log
-from .codec import MAX_VALUE_BYTES, Large, Message, decode, dumps, encode, plain, shape_for
+from .codec import MAX_VALUE_BYTES, Large, Message, Warn, decode, dumps, encode, plain, shape_for
 from .comparison import Comparison, Place
 from .hints import Source, pack
 from .parts import SCALARS, is_record, objects_in
@@ -29,9 +30,12 @@ class Verdict(NamedTuple):
     hints: Message | None = None
     """What to store beside the value."""
 
-    def refused(self, strict: bool) -> bool:
-        """Reports whether a warning is not enough, unless the job tolerates changed values."""
-        return self.wrong or (self.lossy and strict)
+    def enforce(self, what: str, warn: Warn, lenient: bool = False) -> None:
+        """Raises ValueError if data would be lost, and warns of any other difference."""
+        if self.ambiguous or ((self.wrong or self.lossy) and not lenient):
+            raise ValueError(f"{what} changes: {self.problem}")
+        if self.problem:
+            warn(codes.VALUE_CHANGED, f"{what} changes: {self.problem}")
 
 
 _SAME = Verdict()
@@ -174,20 +178,21 @@ def _leaves_of(*versions: Any, field: str = "") -> Iterator[tuple[str, tuple[Any
         yield field, versions
 
 
-def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:
-    """Returns the problem of a value whose reader is unknown, and may be in another language.
+def check_foreign(value: object, data: Any, annotation: Any = Any) -> Verdict:
+    """Checks a value whose reader is unknown, and may be in another language.
 
     Without a type, it assumes that the reader declares the classes which the value has.
     """
-    problem = check(value, data, annotation).problem
-    if problem or annotation is not Any:
-        return problem
+    found = check(value, data, annotation)
+    if found.problem or annotation is not Any:
+        return found
     for record in filter(is_record, objects_in(value)):
         with contextlib.suppress(Exception):  # pydantic can write more classes than it can read
             verdict = check(record, encode(record, type(record), large=True), type(record))
-            if verdict.problem:
-                return verdict.problem
-    return ""
+            if verdict.wrong or verdict.lossy:
+                return verdict
+            found = found if found.problem else verdict
+    return found
 
 
 @functools.lru_cache(maxsize=1024)

@@ -1,6 +1,5 @@
 """The application object: a client with handlers and schedules."""
 
-import dataclasses
 import functools
 import inspect
 from collections.abc import Awaitable, Callable
@@ -176,7 +175,7 @@ class Holdfast(Client):
             # These fail on import instead of in the first job.
             adapter_for(definition.input_type)
             writer_for(definition.result_type)
-            object.__setattr__(definition, "_strict", version is not None)  # it is frozen
+            object.__setattr__(definition, "_has_handler", True)  # it is frozen
             handlers[kind] = Handler(definition, handler, version, checkable, keep_in_memory)
             return definition
 
@@ -210,8 +209,7 @@ class Holdfast(Client):
         """
         definition = definition_of(job)
         spec = job_spec(definition, input, options, large=False)
-        # A copy has no handler, so it only warns: an error would stop the whole application.
-        check_input(dataclasses.replace(definition), input, spec)
+        check_input(definition, input, spec)
         self._schedules.append(
             {"name": name, "cron": cron, "job": spec, "missed": missed, "overlap": overlap}
         )

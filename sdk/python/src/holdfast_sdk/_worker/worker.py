@@ -8,7 +8,6 @@ import socket
 from typing import Any
 
 from .. import codes
-from .._engine import check
 from .._engine.attempt import Attempt
 from .._engine.delays import Delays
 from .._engine.exits import guard_callbacks, pass_to_host
@@ -36,7 +35,8 @@ from .._leasing.transfers import Receipts
 from .._runtime import io, signals, thread_pool
 from .._runtime.io import log
 from .._transport.transport import TRANSIENT
-from .._values.codec import Duration, Message, decode, seconds
+from .._values.codec import Duration, Message, decode, seconds, shape_for
+from .._values.renames import reject_renamed_input
 from .._workflow.kept import Kept
 from .._workflow.worker_host import WorkerHost, watch_turns
 from . import deploy_check, event_loop, failure_handlers, outcomes
@@ -473,10 +473,14 @@ class Worker:
         def arguments() -> tuple[Any, ...]:
             try:
                 value = decode(input, definition.input_type)
+                if not attempt.lenient:
+                    reject_renamed_input(value, input, shape_for(definition.input_type))
             except ValueError as error:  # it is retried, because a deploy can fix the type
                 raise ValueError(f"cannot decode the input: {error}") from None
-            check.suspect_renaming(attempt, "the input", value, input, definition.input_type)
-            value = with_recorded_defaults(attempt, "", value, input, definition.input_type)
+            replayed = bool(attempt.journal.calls)
+            value = with_recorded_defaults(
+                attempt, "", value, input, definition.input_type, replayed=replayed
+            )
             attempt.continuation.input = input
             return run_class(attempt), value
 

@@ -19,6 +19,7 @@ from .items import Item
 _MAX_DESCRIBED = 100
 _MAX_DESCRIBED_BYTES = 16 << 10
 _MAX_SHOWN = 5
+_MAX_ITEM_DIGESTS = 3  # a record has 64 bytes for all digests
 
 
 class Body(NamedTuple):
@@ -62,8 +63,10 @@ class Call:
     context: contextvars.Context
     item: Item | None
     digest: str = ""
-    has_new_fields: bool = False
-    """Its arguments differ from the recorded ones only by new fields with defaults."""
+    accepts_digest: bool = False
+    """The recorded digest differs, but stands for the same arguments."""
+    attached: bool = False
+    """It is a child that is canceled when the job finishes."""
     body: Body | None = None
     due_at: float | None = None
     """A timer fires no earlier than this."""
@@ -102,12 +105,27 @@ class Call:
     def shell_name(self) -> str:
         return shlex.quote(unquote(self.path))
 
+    @property
+    def items(self) -> list[Item]:
+        """The items of the maps around it, innermost first."""
+        return list(self.item.with_outer()) if self.item else []
+
+    def digests(self, version: int | None) -> str:
+        """The items precede the colon, where a worker of 0.7.0 cannot take them for arguments."""
+        items = "".join(f"/{item.digest}" for item in self.items[:_MAX_ITEM_DIGESTS])
+        return f"{version}{items}:{self.digest}"
+
     def patterns(self) -> Iterator[str]:
         """Yields its path for each map around it, without the index of its item in that map."""
-        item = self.item
-        while item:
-            scope, item = item.slots.scope, item.slots.outer
+        for scope in (item.slots.scope for item in self.items):
             yield scope + "/" + self.path[len(scope) + 1 :].lstrip("0123456789")
+
+
+def split_digests(entry: Message) -> tuple[str, list[str], str]:
+    """Returns the version that stored an entry, and the digests of its items and its arguments."""
+    prefix, _, arguments = entry.get("digest", "").partition(":")
+    version, *items = prefix.split("/")
+    return version, items, arguments
 
 
 class OpenWaits:

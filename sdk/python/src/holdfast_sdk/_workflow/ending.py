@@ -78,6 +78,11 @@ class Ending:
                 "let its exception leave the workflow, which asyncio.wait and gather can prevent"
             )
             workflow.abort(codes.INVALID_STEP, f"continue_as_new had no effect: {advice}")
+        for call in workflow.unawaited:
+            child_id = self._host.journal.calls.get(call.path, {}).get("child_id")
+            if not child_id or await self._host.needs_await(child_id):
+                problem = f"the child {call.path!r} is never awaited, so its work may be lost"
+                workflow.refuse(codes.STEP_DROPPED, f"{problem}: await it, or pass detached=True")
         try:
             result = None if workflow.next_input else job_result(workflow, self._result_type)
         except Exception as error:

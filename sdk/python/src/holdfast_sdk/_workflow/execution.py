@@ -93,7 +93,7 @@ class Execution:
         if self._row:
             args = body.args + bound_to(body.function)
             self._row.arguments = call.digest
-            self._row.accepts_digest = partial(workflow.accept_new_fields, args)
+            self._row.accepts_digest = partial(workflow.accept_digest, args)
         self._looked = False
         self._cancelable = False
         self._canceled = False
@@ -139,7 +139,7 @@ class Execution:
 
     def _record_of(self, fields: Message) -> Message:
         details = step_details(self._host.recording, self._body.options, self._body.args)
-        digest = f"{self._host.kind.handler.version}:{self.call.digest}"
+        digest = self.call.digests(self._host.kind.handler.version)
         return {"path": self.path, "digest": digest, **details, **fields}
 
     def _note(self, operation: Operation) -> None:
@@ -177,12 +177,16 @@ class Execution:
         changes = LostChanges(function, unshared) if unshared and self._body.has_digest else None
         if self.call.type == "question":
             args = (self._host.journal.calls[self.call.path]["number"],)
+
+        def checked(result: object) -> object:
+            if changes and (problem := changes.problem(result)):
+                self._workflow.refuse(codes.VALUE_CHANGED, problem)
+            return result
+
         if self._row:
 
             def encode(result: object) -> Message:
-                if changes:  # a SQL step returns only its encoded result
-                    changes.exclude_returned(result)
-                return self._encode(result)
+                return self._encode(checked(result))  # before the commit
 
             function = self._row.wrap(function, shape_for(self.call.returns), encode, lambda: self)
         timer = None
@@ -190,15 +194,11 @@ class Execution:
             timer = self._host.loop.call_later(seconds(self._timeout), self._time_out)
         try:
             result = await self._call(function, args)
-            if changes:
-                changes.exclude_returned(result)
-            return result
+            return result if self._row else checked(result)
         finally:
             self.returned = True
             if timer:
                 timer.cancel()
-            if changes:
-                changes.report(self._workflow.warn)
 
     async def _call(self, function: Callable[..., object], args: tuple[object, ...]) -> object:
         self.check_awaited()
@@ -264,9 +264,7 @@ class Execution:
             if each.is_open() and each.has_writes() and not ends_itself:
                 problem = f"step {self.path!r} returned with uncommitted writes in {each.name}"
                 message = f"{problem}: begin and commit each transaction inside one step"
-                if self._workflow.strict:
-                    self.abort(codes.INVALID_STEP, message)
-                self._workflow.warn(codes.OPEN_TRANSACTION, message)
+                self._workflow.refuse(codes.OPEN_TRANSACTION, message)
 
     # SQL steps.
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from .. import codes
 from .._errors import StepError
+from .._values.arguments import item_digest
 from .calls import Call
 from .causes import add_siblings, ends_job
 from .items import Item, Slots
@@ -34,6 +35,7 @@ class WorkflowFuture:
         raise TypeError("asyncio.wait takes only tasks: use run.select, or asyncio.ensure_future")
 
     def __await__(self) -> Generator[Any, None, Any]:
+        self._workflow.unawaited.pop(self._call, None)
         if self._call.outcome is None:
             yield from self._workflow.wait([self._call]).__await__()
         return value_of(self._workflow, self._call)
@@ -48,6 +50,7 @@ def _calls_of(workflow: Workflow, futures: Iterable[object]) -> list[Call]:
             )
             workflow.abort(codes.INVALID_STEP, f"{message}: use asyncio.gather for steps")
         calls.append(future._call)
+        workflow.unawaited.pop(future._call, None)
     return calls
 
 
@@ -91,6 +94,7 @@ class Map:
         self._workflow = workflow
         self._function = function
         self._unstarted = iter(enumerate(items))
+        self._digests = list(map(item_digest, items))
         self._results: list[Any] = [None] * len(items)
         self._errors: dict[int, BaseException] = {}
         self._tasks = asyncio.TaskGroup()
@@ -99,6 +103,7 @@ class Map:
         workflow = self._workflow
         self._context = contextvars.copy_context()
         slots = Slots(workflow.loop, self._where.scope, limit, self._where.item, self._start)
+        slots.digests = set(self._digests)
         workflow.maps.append(slots)
         try:
             async with self._tasks:
@@ -111,6 +116,7 @@ class Map:
 
     def _start(self, item: Item) -> bool:
         for index, value in self._unstarted:
+            item.digest = self._digests[index]
             coroutine = self._run_item(item, index, value)
             try:
                 self._context.copy().run(self._tasks.create_task, coroutine)

@@ -18,11 +18,13 @@ from .._runtime import databases
 from .._runtime.stack import is_ours
 from . import lines
 from .loop import Loop, outside, running
+from .tasks import Task
 from .workflow import Aborted, position
 
 _IN_A_STEP = "move it into a function, and call that with run.step"
 _IN_A_THREAD = "pass the sync function to run.step, which runs it in a thread"
 _OR_OUTSIDE = ". For logs and metrics only, use outside_workflow(), which runs in every replay"
+_OPEN_CONNECTION = "an open connection"
 _EVENTS = {
     "socket.connect": ("a network connection", _IN_A_STEP + _OR_OUTSIDE),
     "socket.getaddrinfo": ("a network connection", _IN_A_STEP + _OR_OUTSIDE),
@@ -32,6 +34,7 @@ _EVENTS = {
     "os.system": ("a subprocess", _IN_A_STEP),
     "time.sleep": ("time.sleep", "await asyncio.sleep, which is durable"),
     "holdfast.thread": ("a thread", _IN_A_THREAD + _OR_OUTSIDE),
+    "holdfast.write": (_OPEN_CONNECTION, _IN_A_STEP + _OR_OUTSIDE),
     "holdfast.query": ("a database query", _IN_A_STEP),
     "holdfast.lock": ("a lock", "take it inside a step, or give the job a serial_key"),
     "holdfast.request": ("a call to the cluster", f"use run.spawn, or {_IN_A_STEP}"),
@@ -44,7 +47,11 @@ _LOOP_IO = ("add_", "connect_", "create_", "getaddr", "getname", "run_", "sock_"
 
 
 def _forbid(what: str, advice: str) -> None:
-    if loop := running():
+    loop = running()
+    if loop and what is _OPEN_CONNECTION:
+        # A retry would repeat the write, and an error here would leave the shared client stuck.
+        loop.reject(f"workflow code has used {what}, and its write was sent", advice, final=True)
+    elif loop:
         loop.reject(f"workflow code cannot use {what}", advice)
         raise Aborted
 
@@ -76,6 +83,12 @@ def _precede(owner: object, name: str, check: Callable[..., None]) -> None:
 def _forbid_io(loop: Loop, /, *_: object, **__: object) -> None:
     _forbid("I/O", _IN_A_STEP)
     loop.reject_outsider()
+
+
+def _forbid_polling(loop: Loop, /, *_: object) -> None:
+    """A driver such as Psycopg has sent its query by the time that it waits for its socket."""
+    _forbid(_OPEN_CONNECTION, _IN_A_STEP)
+    _forbid_io(loop)
 
 
 def _run_in_executor(loop: Loop, executor: object, func: Any, *args: object) -> object:
@@ -149,6 +162,12 @@ def _set_in_asyncio(items: Iterable[Any] = ()) -> set[Any]:
     return set(items)
 
 
+def _note_awaited(gathering: Any, *_: object) -> None:
+    for child in gathering._children:
+        if isinstance(child, Task):
+            child.awaited = True
+
+
 def _hash_of_gather(future: Any) -> int:
     in_workflow = isinstance(future.get_loop(), Loop)
     return hash(future._children[0]) if in_workflow else object.__hash__(future)
@@ -183,6 +202,8 @@ def _patch_python() -> None:
     for name in vars(asyncio.AbstractEventLoop).keys() - vars(Loop).keys():
         if name.startswith(_LOOP_IO):
             setattr(Loop, name, _run_in_executor if name == "run_in_executor" else _forbid_io)
+    for name in ("add_reader", "add_writer"):
+        setattr(Loop, name, _forbid_polling)
     _precede(threading.Thread, "start", lambda _: sys.audit("holdfast.thread"))
     _precede(asyncio.futures, "_chain_future", _check_chain)
     _precede(private.mixins._LoopBoundMixin, "_get_loop", _check_owner)
@@ -190,6 +211,14 @@ def _patch_python() -> None:
         _precede(getattr(asyncio, primitive), "__init__", _note_owner)
     for lock in (asyncio.Lock, asyncio.Semaphore):
         _precede(lock, "__aenter__", _check_acquisition)
+    for name in ("__await__", "add_done_callback"):
+        _precede(private.tasks._GatheringFuture, name, _note_awaited)
+    for transport in (
+        private.selector_events._SelectorSocketTransport,
+        private.sslproto._SSLProtocolTransport,
+    ):
+        for name in ("write", "writelines"):
+            _precede(transport, name, lambda *_: sys.audit("holdfast.write"))
     private.tasks.set = _set_in_asyncio
     private.tasks._GatheringFuture.__hash__ = _hash_of_gather
 

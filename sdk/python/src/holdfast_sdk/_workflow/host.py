@@ -122,6 +122,10 @@ class Host(ABC):
         """Halts the attempt if the job's total timeout has elapsed."""
 
     @abstractmethod
+    async def needs_await(self, child_id: str) -> bool:
+        """Reports whether a child has neither completed nor been canceled."""
+
+    @abstractmethod
     def is_draining(self) -> bool: ...
 
     @abstractmethod

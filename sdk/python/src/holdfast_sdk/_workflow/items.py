@@ -7,7 +7,7 @@ failure, the item frees its slot at the same turn, and is held until it has one 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from .loop import Loop, Timer
@@ -16,6 +16,7 @@ from .loop import Loop, Timer
 @dataclass(eq=False)
 class Item:
     slots: Slots
+    digest: str = ""
     withdrawn_at: int = 0
     """The turn since which it lacks its slot, or 0."""
     timers: list[Timer] = field(default_factory=list)
@@ -25,6 +26,11 @@ class Item:
     def held(self) -> bool:
         outer = self.slots.outer
         return bool(self.withdrawn_at) or (outer is not None and outer.held)
+
+    def with_outer(self) -> Iterator[Item]:
+        yield self
+        if self.slots.outer:
+            yield from self.slots.outer.with_outer()
 
     def runs_in(self, slots: Slots) -> bool:
         """Reports whether it has one of these slots, or runs inside an item that has."""
@@ -71,6 +77,8 @@ class Slots:
         self.loop = loop
         self.scope = scope
         self.outer = outer
+        self.digests: set[str] = set()
+        """Those of all items, even of those that have not started."""
         self.running: set[Item] = set()
         self.held: dict[Item, None] = {}
         """The items that wait for their continue."""

@@ -41,7 +41,7 @@ class Timer(asyncio.TimerHandle):
 
 
 class Loop(asyncio.AbstractEventLoop):
-    def __init__(self, now: float, reject: Callable[[str, str], None]) -> None:
+    def __init__(self, now: float, reject: Callable[..., None]) -> None:
         """`reject` gets a violation, and what to do instead."""
         self.now = now
         self.reject = reject

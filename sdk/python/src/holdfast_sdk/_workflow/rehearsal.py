@@ -78,7 +78,7 @@ def _is_lost(call: Call, twin: Workflow) -> bool:
     if call.type in ("timer", "signal") or not (call.recorded or call.path in twin.journal.calls):
         return False
     again = twin.calls.get(call.path)
-    return again is None or again.digest != call.digest
+    return again is None or again.digests(None) != call.digests(None)
 
 
 def _stays_given_up(path: str, twin: Workflow) -> bool:

@@ -13,7 +13,7 @@ from .._errors import IF_UNDONE, truncate
 from .._jobs.journal import is_interruption
 from .._values.codec import Large, Message
 from . import lines
-from .calls import Call, describe, only_in
+from .calls import Call, describe, only_in, split_digests
 from .loop import SLEEP, TIMEOUT
 from .workflow import Workflow
 
@@ -178,11 +178,18 @@ class Replay:
 
     def compare_arguments(self, call: Call, kept: bool = False) -> None:
         entry = self.workflow.journal.calls.get(call.path, {})
-        version, _, digest = entry.get("digest", "").partition(":")
-        if not digest or not call.digest or digest == call.digest or call.has_new_fields:
+        version, items, digest = split_digests(entry)
+        pairs = zip(call.items, items, strict=False)
+        others = [(item, recorded) for item, recorded in pairs if item.digest != recorded]
+        same = not digest or not call.digest or digest == call.digest or call.accepts_digest
+        if same and not others:
             return
-        problem = f"{call.type} {call.path!r} was recorded with other arguments"
-        if version == self._version:
+        change = "for another item" if same else "with other arguments"
+        problem = f"{call.type} {call.path!r} was recorded {change}"
+        if any(recorded in item.slots.digests for item, recorded in others):
+            # Under any version, one item would run twice, and another never.
+            self.diverge(problem, f"The items of its map have moved, so {_ITEMS_ADVICE}")
+        elif version == self._version:
             advice = _advice_for_kept(call, entry) if kept else _ARGUMENTS_ADVICE
             if call.item or kept:
                 group = "map" if call.item else "loop"
@@ -190,7 +197,8 @@ class Replay:
             self.diverge(problem, advice)
         else:
             self.workflow.warn(codes.REPLAY_DIVERGED, f"{problem}, by version {version}")
-            self._changed |= {(pattern, digest): call.path for pattern in call.patterns()}
+            if not same:
+                self._changed |= {(pattern, digest): call.path for pattern in call.patterns()}
 
     def check_moved(self, call: Call) -> None:
         """Precedes the start of a call. Not even a new version may repeat another item's work."""

@@ -31,10 +31,10 @@ from .._leasing.text import Stream, Writer
 from .._runtime.blocks import contextmanager
 from .._runtime.lazy import Lazy
 from .._sql.backend import Backend
-from .._values.arguments import bound_to, copy_bound, copy_of, digest_of
+from .._values.arguments import bound_to, copy_bound, copy_of, digest_of, predates_frozendicts
 from .._values.codec import Duration, Message, adapter_for, dumps, encode, milliseconds, seconds
 from . import groups, values
-from .calls import Body, Call
+from .calls import Body, Call, split_digests
 from .groups import WorkflowFuture
 from .host import Host
 from .loop import outside, running
@@ -68,7 +68,7 @@ class _Eager(functools.partial[Any]):
 
     def __call__(self, /, *args: object, **options: object) -> Any:
         coroutine = self.func(*map(copy_bound, args[:2]), *copy_of(args[2:]), **options)
-        self.workflow.coroutines.append((args[0] if args else options["name"], coroutine))
+        self.workflow.expect_await(args[0] if args else options["name"], coroutine)
         return coroutine
 
 
@@ -145,7 +145,7 @@ class WorkflowRun:
 
     def progress(self, value: object) -> None:
         try:
-            data = encode(value)
+            data = encode(value, stored=self.replaying)
         except ValueError as error:
             self._workflow.abort(codes.OUTPUT_REFUSED, f"cannot store the progress: {error}")
         if not self.replaying:
@@ -218,23 +218,24 @@ class WorkflowRun:
         if body.has_digest:
             args += bound_to(function)
             call.digest = digest_of(args)
-            self._find_new_fields(call, args)
+            self._reconcile_digest(call, args)
         call.body = body.without_args() if self._host.journal.done(call.path) else body
         await self._workflow.wait_once(call)
         return values.value_of(self._workflow, call)
 
-    def _find_new_fields(self, call: Call, args: tuple[object, ...]) -> None:
+    def _reconcile_digest(self, call: Call, args: tuple[object, ...]) -> None:
         """The arguments are gone by the time that a replay compares their digest."""
         host, entry = self._host, self._host.journal.calls.get(call.path, {})
-        version, _, digest = entry.get("digest", "").partition(":")
+        version, _, digest = split_digests(entry)
         if not digest or digest == call.digest:
             return
+        call.accepts_digest = predates_frozendicts(args, digest)
         # A repair may turn False into a default of True, which looks just like a new field.
-        if entry["sequence"] < self._workflow.continue_sequence:
+        if call.accepts_digest or entry["sequence"] < self._workflow.continue_sequence:
             return
         # Where a mismatch only warns, every replay would repeat a search that has found nothing.
         if host.lease.job["strict"] and version == str(host.kind.handler.version):
-            call.has_new_fields = self._workflow.accept_new_fields(args, digest)
+            call.accepts_digest = self._workflow.accept_digest(args, digest)
 
     async def _outcome(self, call: Call) -> Any:
         await self._workflow.wait_once(call)
@@ -266,7 +267,7 @@ class WorkflowRun:
     def _open_question(self, call: Call, prompt: Prompt) -> None:
         workflow, journal = self._workflow, self._host.journal
         try:
-            payload = encode_payload(prompt.payload)
+            payload = encode_payload(prompt.payload, stored=call.path in journal.calls)
             if not journal.done(call.path):
                 call.schema = schema_message(prompt, call.returns)
                 message = prompt_message(prompt, payload, call.returns)
@@ -327,24 +328,29 @@ class WorkflowRun:
         **options: Unpack[JobOptions],
     ) -> WorkflowFuture:
         workflow, journal, definition = self._workflow, self._host.journal, definition_of(job)
-        spec = job_spec(definition, input, options, warn=None)
-        if not journal.has(workflow.locate(name).scope, name):
-            check_input(definition, input, spec, workflow.warn, tolerant=False)
+        stored = journal.has(workflow.locate(name).scope, name)
+        spec = job_spec(definition, input, options, stored=stored)
+        if not stored:
+            check_input(definition, input, spec, workflow.warn)
             if self._host.middleware and not self.replaying:
                 workflow.in_attempt(copy_context()).run(self._observe_spawn, spec)
         cleans_up = self.cancel_reason is not None or any(block.open for block in cleanups.get())
         spawn = {"job": spec, "detached": detached, "compensating": compensating}
         spawn["cleanup"] = compensating or cleans_up
-        digest = digest_of((input,))
-        start = {"spawn": spawn, "digest": f"{self._host.kind.handler.version}:{digest}"}
-        child = self._future("child", name, definition.result_type, start)
-        child._call.digest = digest
-        self._find_new_fields(child._call, (input,))
-        recorded = journal.calls.get(child._call.path, {}).get("child_kind", definition.kind)
+        adapter_for(definition.result_type)
+        call = workflow.make("child", name, definition.result_type)
+        call.digest = digest_of((input,))
+        digests = call.digests(self._host.kind.handler.version)
+        workflow.record_start(call, {"spawn": spawn, "digest": digests})
+        self._reconcile_digest(call, (input,))
+        call.attached = not detached
+        if call.attached:
+            workflow.unawaited[call] = asyncio.current_task()
+        recorded = journal.calls.get(call.path, {}).get("child_kind", definition.kind)
         if recorded != definition.kind:
             message = f"{name!r} spawns a {definition.kind!r}, but was recorded with {recorded!r}"
             workflow.abort(codes.STEP_CHANGED, message)
-        return child
+        return WorkflowFuture(workflow, call)
 
     def _observe_spawn(self, spec: Message) -> None:
         labels = {**self.labels, **spec.get("labels", {})}
@@ -387,7 +393,7 @@ class WorkflowRun:
         if limit < 1:
             raise ValueError(f"limit must be at least 1, got {limit}")
         coroutine = groups.Map(self._workflow, name, list(items), function).run(limit)
-        self._workflow.coroutines.append((name, coroutine))
+        self._workflow.expect_await(name, coroutine)
         return coroutine
 
     # Starting over.

@@ -65,6 +65,10 @@ class Task(asyncio.Task[Any]):
         """Counts the requests by the task's blocks in which they were made."""
         self.cleanups: list[Cleanup] = []
         """The blocks that the task itself has open, outermost first."""
+        self.awaited = False
+        """Some code has awaited it, also in a race or a task group."""
+        self.gathered = False
+        """A `gather` reads its error, but awaits it only once its own future is awaited."""
         self._ending = False
         self._creator = asyncio.current_task(loop)
         super().__init__(coroutine, loop=loop, **options)
@@ -78,6 +82,34 @@ class Task(asyncio.Task[Any]):
         while isinstance(creator, Task) and creator.done():
             creator = creator._creator
         return creator is not None and creator is not root
+
+    def add_done_callback(self, callback: Any, /, **options: Any) -> None:
+        caller = sys._getframe(1)
+        is_wait = caller.f_globals.get("__name__", "").startswith(("asyncio", "anyio"))
+        if is_wait and caller.f_code.co_name == "gather":
+            self.gathered = True
+        else:
+            self.awaited |= is_wait
+        super().add_done_callback(callback, **options)
+
+    def is_excused(self, root: Task) -> bool:
+        """Reports whether it, or a task that has started it, may leave calls unfinished.
+
+        Such a task has failed, was canceled, has lost a race, or is allowed to finish a cleanup.
+        """
+        task: object = self
+        while isinstance(task, Task) and task is not root:
+            has_lost = task.awaited and not task.done() and not task.has_parent(root)
+            if (
+                has_lost
+                or task._exception
+                or task.cancelled()
+                or task._cancels[()]
+                or task.cleanups
+            ):
+                return True
+            task = task._creator
+        return False
 
     def end(self) -> None:
         """Cancels the task, but not while it cleans up after an earlier cancellation."""

@@ -6,9 +6,9 @@ from .. import codes
 from .._errors import StepError, text_of
 from .._jobs.defaults import with_recorded_defaults
 from .._jobs.options import JobDefinition, check_input
-from .._values.codec import Message, decode, encode, field_for, is_verbatim, plain, shape_for
+from .._values.codec import Message, decode, encode, field_for, is_verbatim, shape_for
 from .._values.iterators import drain
-from .._values.renames import COMPLETE, find_renamed
+from .._values.renames import COMPLETE, find_renamed, reject_renamed_input
 from .._values.round_trip import check, conversions_in
 from .calls import Call
 from .workflow import Workflow
@@ -41,7 +41,9 @@ def read(workflow: Workflow, path: str, data: Any, annotation: Any, hints: Messa
         return data
     value = decode(data, annotation, hints.get("python"))
     shape = shape_for(annotation)
-    if shape.has_defaults and (found := find_renamed(value, plain(data), shape, COMPLETE in hints)):
+    if not path and not workflow.lenient:
+        reject_renamed_input(value, data, shape)
+    elif found := find_renamed(value, data, shape, COMPLETE in hints):
         subject = f"the recorded value of {path!r}" if path else "the input"
         advice = "keep the old name as an alias, or declare both fields for the jobs in flight"
         workflow.journal.renamed = f"{subject} {found}: {advice}"
@@ -60,12 +62,8 @@ def step_result(workflow: Workflow, call: Call, value: object) -> Message:
         return {"result": value}
     data = encode(value, call.returns, large=True)
     verdict = check(value, data, call.returns, hinted=True)
-    if verdict.refused(workflow.strict):
-        raise ValueError(verdict.problem)
-    if verdict.problem:
-        workflow.warn(
-            codes.VALUE_CHANGED, f"the result of {call.path!r} changes: {verdict.problem}"
-        )
+    lenient = workflow.lenient and not verdict.wrong
+    verdict.enforce(f"the result of {call.path!r}", workflow.warn, lenient)
     fields = field_for("result", data)
     if hints := (call.body.hints or {}) | (verdict.hints or {}):
         fields["hints"] = hints
@@ -77,18 +75,14 @@ def job_result(workflow: Workflow, annotation: Any) -> Any:
         return workflow.value
     value = drain(workflow.value, shape_for(annotation), lambda: None)
     data = encode(value, annotation, large=True)
-    verdict = check(value, data, annotation)
-    if verdict.ambiguous or (workflow.strict and verdict.refused(strict=True)):
-        raise ValueError(verdict.problem)
-    if verdict.problem:
-        workflow.warn(codes.VALUE_CHANGED, f"the workflow's result changes: {verdict.problem}")
+    check(value, data, annotation).enforce("the workflow's result", workflow.warn, workflow.lenient)
     return data
 
 
 def next_input(workflow: Workflow, definition: JobDefinition[Any, Any], value: object) -> Message:
     data = encode(value, definition.input_type, large=True)
     decode(data, definition.input_type)  # or no attempt of the next generation could start
-    check_input(definition, value, field_for("input", data), workflow.warn, tolerant=False)
+    check_input(definition, value, field_for("input", data), workflow.warn)
     if conversions := conversions_in(data, definition.input_type):
         raise ValueError(str(conversions[0]))
     return field_for("next_input", data)

@@ -22,6 +22,7 @@ from .._runtime import io
 from .._runtime.io import log, now
 from .._sql.backend import Backend
 from .._sql.step_rows import StepRow
+from .._transport.registry import Registry
 from .._transport.transport import Transport, backoffs
 from .._values.codec import Duration, Large, Message, dumps
 from .attempt import Attempt
@@ -34,6 +35,7 @@ _POSTPONE_MS = 1000
 _MAX_POSTPONE_MS = 10_000
 _BLOCKED_SECONDS = 2.0
 _MAX_REPLAYED_CALLS = 10_000
+_CANCEL_REQUESTS = {"event_type": "process.cancel_requested", "up_to_sequence": 2**53 - 1}
 # The node stores equal warnings once, however many workers send them.
 _REPLAYS = (
     f"a worker has replayed over {_MAX_REPLAYED_CALLS:,} calls of this job: set keep_in_memory=True"
@@ -154,6 +156,19 @@ class WorkerHost(Host):
         if value is None:
             raise Halted
         return value
+
+    async def needs_await(self, child_id: str) -> bool:
+        read = Registry(self.transport, self.lease.ttl).read
+        try:
+            if (await read("GetJob", job_id=child_id))["state"] in ("completed", "cancelled"):
+                return False
+            requests = await read("CountEventsThrough", process_id=child_id, **_CANCEL_REQUESTS)
+            return not requests["count"]
+        except ClusterError as error:
+            if error.code == "NotFound":  # retention has deleted it
+                return False
+            self.fail(codes.HANDLER_FAILED, f"cannot read the child {child_id}: {error}")
+            raise Halted from None
 
     def is_draining(self) -> bool:
         return self._worker_stopping()

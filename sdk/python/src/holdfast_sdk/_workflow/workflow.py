@@ -22,7 +22,7 @@ from .._leasing.text import Writer
 from .._runtime import callers
 from .._runtime.lazy import Lazy
 from .._runtime.signals import raised_by_signal
-from .._values.arguments import MAX_SUBSETS, Fields, added_fields
+from .._values.arguments import MAX_SUBSETS, Fields, added_fields, predates_frozendicts
 from .._values.codec import Message
 from . import lines
 from .calls import Call, OpenWaits, Waiter
@@ -31,6 +31,12 @@ from .items import Item, Slots, restart_timer
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
 
 _MAX_CANCELS = 100
+_DROPPED = "was dropped, as the workflow has ended: await the call, or await or cancel its task"
+
+
+def _is_unstarted(coroutine: Any) -> bool:
+    state = inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine)
+    return state == inspect.CORO_CREATED
 
 
 class Aborted(BaseException):
@@ -70,6 +76,7 @@ class Workflow:
     def __init__(self, journal: Journal, strict: bool, started_ms: int) -> None:
         self.journal = journal
         self.strict = strict
+        self.lenient = not strict
         self.started_ms = started_ms
         self.loop: Loop = Loop(started_ms / 1000, self.reject)  # type: ignore[abstract]
         self.replaying = True
@@ -87,8 +94,10 @@ class Workflow:
         """The context of the attempt that started the workflow, with what middleware has set."""
         self.resumed_context: contextvars.Context | None = None
         """The context of the current attempt, if that has resumed the workflow."""
-        self.coroutines: list[tuple[object, Any]] = []
-        """The calls that it has to await, with their names."""
+        self.coroutines: list[tuple[object, Any, Any]] = []
+        """The calls that it has to await, with their names and the tasks that have made them."""
+        self.unawaited: dict[Call, Any] = {}
+        """The attached children that it has neither awaited nor selected, with their tasks."""
         self.maps: list[Slots] = []
         self._has_held_items = False
         self.cancel_reason: str | None = None
@@ -137,17 +146,46 @@ class Workflow:
             self.error = error
         self.ended_at = self.loop.turn
         if not self.retries and not self.loop.closed:
-            self._warn_of_dropped_calls()  # a task that is canceled closes its coroutine
+            if self.cancel_reason is None and (self.error is None or self.continues_as_new):
+                await self._refuse_dropped_calls()
             if len(self.loop.tasks) > 1 or self.loop.generators:
                 await self._end_other_tasks()
-                self._warn_of_dropped_calls()
+            for name, coroutine, _ in self.coroutines:  # such as an undo that lacks its `await`
+                if _is_unstarted(coroutine):
+                    self.warn(codes.STEP_DROPPED, f"{name!r} {_DROPPED}")
         self.done = True
 
-    def _warn_of_dropped_calls(self) -> None:
-        for name, coroutine in self.coroutines:
-            if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
-                message = f"{name!r} was dropped, as the workflow has ended: await it if needed"
-                self.warn(codes.STEP_DROPPED, message)
+    def expect_await(self, name: object, coroutine: object) -> None:
+        while self.coroutines and not _is_unstarted(self.coroutines[-1][1]):
+            self.coroutines.pop()  # its task may hold a large result
+        self.coroutines.append((name, coroutine, asyncio.current_task(self.loop)))
+
+    async def _refuse_dropped_calls(self) -> None:
+        """Precedes the end of the other tasks, whose cancellation would excuse them."""
+        while any(_is_unstarted(task.get_coro()) for task in self.loop.tasks):
+            with contextlib.suppress(asyncio.CancelledError):  # it comes too late
+                await asyncio.sleep(0)  # only a task that has begun shows which calls it makes
+
+        def is_owed(task: Any) -> bool:
+            return task is None or not task.is_excused(self._root)
+
+        self.unawaited = {call: task for call, task in self.unawaited.items() if is_owed(task)}
+        dropped = [(name, task) for name, each, task in self.coroutines if _is_unstarted(each)]
+        tasks = {task._fut_waiter: task for task in self.loop.tasks}  # type: ignore[attr-defined]
+        for call in self.open.values():
+            if call.type == "step" or call.attached:
+                dropped += [(call.path, tasks.get(waiter.future)) for waiter in call.waiters]
+        problems = [f"{name!r} {_DROPPED}" for name, task in dropped if is_owed(task)]
+        for task in self.loop.failed_tasks:
+            if (
+                (task._log_traceback or task.gathered)
+                and not task.awaited
+                and is_owed(task._creator)
+            ):
+                problems.append(f"a task has raised {task._exception!r}, which is lost: await it")
+        if problems:
+            with contextlib.suppress(Aborted):
+                self.refuse(codes.STEP_DROPPED, problems[0])
 
     async def _end_other_tasks(self) -> None:
         ended = set()
@@ -217,11 +255,12 @@ class Workflow:
         else:  # a loop with a bare `except` would spin in the garbage collector
             ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
         # These are in reference cycles, whose collection is rare and expensive.
-        self.loop.reject = lambda violation, advice: None  # a closed workflow cannot fail
+        self.loop.reject = lambda *_, **__: None  # a closed workflow cannot fail
         vars(self).pop("_root", None)
         vars(self).pop("run", None)
         self.calls.clear()
         self.coroutines.clear()
+        self.unawaited.clear()
         self.loop.failed_tasks.clear()
         self.value = self.error = None
 
@@ -396,8 +435,10 @@ class Workflow:
         self.warnings.append((code, message))
         self.on_news()
 
-    def accept_new_fields(self, args: tuple[object, ...], recorded: str) -> bool:
+    def accept_digest(self, args: tuple[object, ...], recorded: str) -> bool:
         """Reports whether new fields explain another digest, and warns of them. Spec 17.7."""
+        if predates_frozendicts(args, recorded):
+            return True
         fields = added_fields(args, recorded, self._new_fields, self._max_subsets)
         if not fields:  # the job is about to stop, but this turn may have thousands of such calls
             self._max_subsets = 0
@@ -426,10 +467,16 @@ class Workflow:
         self.fail(code, message)
         raise Aborted
 
-    def reject(self, violation: str, advice: str, in_step: bool = False) -> None:
+    def refuse(self, warning: str, message: str) -> None:
+        """Fails the job with `invalid_step`. A lenient job only gets the warning."""
+        if self.strict:
+            self.abort(codes.INVALID_STEP, message)
+        self.warn(warning, message)
+
+    def reject(self, violation: str, advice: str, final: bool = False) -> None:
         """The violation of a step is final, because a retry would repeat the step's effects."""
         where = position.get()
-        in_step |= where is not None and where.workflow is self and where.step is not None
+        final |= where is not None and where.workflow is self and where.step is not None
         line = lines.first_line(lines.stack()) or lines.waiting_lines(self.loop)
-        code = codes.INVALID_STEP if in_step else codes.NOT_DETERMINISTIC
+        code = codes.INVALID_STEP if final else codes.NOT_DETERMINISTIC
         self.fail(code, f"{violation}, at {line}: {advice}")
