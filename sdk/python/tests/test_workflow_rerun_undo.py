@@ -146,3 +146,31 @@ def test_an_undo_that_fails_again_can_still_be_finished(saga: Saga, cause: str) 
     saga.fail(cause, lambda run: saga.refund_after(run, saga.undo(run)))
     assert saga.rerun("undo", down=True) == (ENDS[cause], ["undo"])
     assert saga.rerun("undo") == (ENDS[cause], ["undo"])
+
+
+@pytest.mark.parametrize("call", ["step", "child", "question"])
+def test_corrected_code_cannot_turn_the_repair_into_forward_work(
+    cluster: Cluster, saga: Saga, kind: str, call: str
+) -> None:
+    @saga.app.workflow(kind)
+    async def workflow(run, _) -> None:
+        await saga.step(run, "pay")
+        try:
+            if saga.down:
+                raise PermanentError("bug")
+            if call == "step":
+                await saga.step(run, "ship")
+            elif call == "child":
+                await run.spawn("ship", f"{kind}-unserved", None)
+            else:
+                await run.ask("ship", bool, timeout=DAY)
+        except PermanentError:
+            with run.cleanup():
+                await saga.refund_after(run, saga.undo(run))
+            raise
+
+    saga.job = saga.app.sync.submit(workflow, None)
+    with cluster.worker(saga.app):
+        assert failure(saga.app, saga.job).code == "bug"
+    assert saga.rerun("undo") == ("invalid_step", [])
+    assert "stopped before 'ship'" in saga.app.sync.get(saga.job).error_message

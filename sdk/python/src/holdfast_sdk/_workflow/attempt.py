@@ -54,6 +54,7 @@ class Attempt:
         self._resumed = resumed
         self._replay = resumed.replay if resumed else self._new_replay(host.lease.job["strict"])
         self.workflow = self._replay.workflow
+        self.workflow.undo_only = bool(marks.get("undo_only")) and not host.checking
         self._steps = Steps(host, self.workflow)
         self._writes = Writes(host, self._replay, self._steps, self._started_ms)
         self._committing: Execution | None = None
@@ -392,6 +393,8 @@ class Attempt:
         await self._host.check_timeout()
         for run in runs:
             self._replay.check_moved(run.call)
+            if run.call.type == "step":  # a question has passed this before its start
+                self.workflow.check_undo_only(run.call)
         self._check()
         if not self._cancellation_is_due():
             for run in runs:

@@ -76,6 +76,7 @@ class Call:
     """The JobPrompt for the later rounds of a question."""
     handles: BaseException | None = None
     """The error of the `except` or `finally` clause in which it was made."""
+    in_cleanup: bool = False
     waiters: dict[Waiter, None] = field(default_factory=dict)
     recorded: bool = False
     """It was open at a write, so the function of a step may have started."""

@@ -140,7 +140,8 @@ class Execution:
     def _record_of(self, fields: Message) -> Message:
         details = step_details(self._host.recording, self._body.options, self._body.args)
         digest = self.call.digests(self._host.kind.handler.version)
-        return {"path": self.path, "digest": digest, **details, **fields}
+        cleanup = {"cleanup": True} if self.call.in_cleanup else {}
+        return {"path": self.path, "digest": digest, **cleanup, **details, **fields}
 
     def _note(self, operation: Operation) -> None:
         if self.record and "failure" in self.record:

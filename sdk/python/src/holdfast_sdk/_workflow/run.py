@@ -38,7 +38,7 @@ from .calls import Body, Call, split_digests
 from .groups import WorkflowFuture
 from .host import Host
 from .loop import outside, running
-from .tasks import Cleanup, Task, cleanups
+from .tasks import Cleanup, Task
 from .workflow import ContinueAsNew, RunningStep, Workflow, position
 
 _LONG_CALLS = 1000
@@ -334,11 +334,11 @@ class WorkflowRun:
             check_input(definition, input, spec, workflow.warn)
             if self._host.middleware and not self.replaying:
                 workflow.in_attempt(copy_context()).run(self._observe_spawn, spec)
-        cleans_up = self.cancel_reason is not None or any(block.open for block in cleanups.get())
-        spawn = {"job": spec, "detached": detached, "compensating": compensating}
-        spawn["cleanup"] = compensating or cleans_up
         adapter_for(definition.result_type)
         call = workflow.make("child", name, definition.result_type)
+        call.in_cleanup |= compensating or self.cancel_reason is not None
+        spawn = {"job": spec, "detached": detached, "compensating": compensating}
+        spawn["cleanup"] = call.in_cleanup
         call.digest = digest_of((input,))
         digests = call.digests(self._host.kind.handler.version)
         workflow.record_start(call, {"spawn": spawn, "digest": digests})

@@ -29,6 +29,7 @@ from .calls import Call, OpenWaits, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
+from .tasks import cleanups
 
 _MAX_CANCELS = 100
 _DROPPED = "was dropped, as the workflow has ended: await the call, or await or cancel its task"
@@ -77,6 +78,8 @@ class Workflow:
         self.journal = journal
         self.strict = strict
         self.lenient = not strict
+        self.undo_only = False
+        """The job was continued only to finish an undo."""
         self.started_ms = started_ms
         self.loop: Loop = Loop(started_ms / 1000, self.reject)  # type: ignore[abstract]
         self.replaying = True
@@ -340,13 +343,27 @@ class Workflow:
         path = self.claim(where, name)
         call = Call(type, path, returns, self.loop.now, contextvars.copy_context(), where.item)
         call.handles = sys.exception()
+        call.in_cleanup = any(block.open for block in cleanups.get())
         self.calls[path] = call
         self.unrecorded[f"{type} '{path}' in turn {self.loop.turn}"] = call
         return call
 
     def record_start(self, call: Call, fields: Message) -> None:
         if call.path not in self.journal.calls:
+            if call.type in ("child", "question"):
+                self.check_undo_only(call)
             self.records.append({"path": call.path, **fields})
+
+    def check_undo_only(self, call: Call) -> None:
+        """Precedes the start of a call, since corrected code may resume the undone work."""
+        if self.undo_only and not call.in_cleanup:
+            self.abort(
+                codes.INVALID_STEP,
+                "this repair only finishes an undo, so the workflow was stopped before"
+                f" {call.path!r}, which is outside a cleanup. To do the job's work again,"
+                " restart it. Only if that call is safe after the undo,"
+                " continue the job with --force",
+            )
 
     async def wait(self, calls: Sequence[Call], count: int = 1, settle: bool = False) -> Call:
         """Returns the call with which `count` of them have their outcomes, or one has failed."""
