@@ -14,6 +14,9 @@ import (
 // budgetControlFormat is the first format in which budgets warn, cancel and record their raises.
 const budgetControlFormat = 5
 
+// budgetStopFormat is the first format in which a budget cancels by default.
+const budgetStopFormat = 8
+
 // maxQuotedIDBytes leaves room for the rest of a warning or a reason.
 const maxQuotedIDBytes = 128
 
@@ -33,7 +36,8 @@ func (s *state) reviewOverdrafts(id string, charge []registry.Amount) {
 		if s.ownerOf(b) != nil {
 			s.warnJob(b.ProcessID, warning)
 		}
-		if b.Cancel && !s.isCleanupChild(p) {
+		// By default, a job survives its first overdraft, so that it can still return what it has paid for.
+		if s.cancels(b) && (b.Cancel || b.wasOverdrawn(charge)) && !s.isCleanupChild(p) {
 			s.cancelForBudget(s.ownerOf(b), reason)
 			s.cancelForBudget(s.topUnder(b, id), reason)
 		}
@@ -49,6 +53,17 @@ func (b *budget) overdrawnUnit(charge []registry.Amount) string {
 	}
 	return ""
 }
+
+// wasOverdrawn reports whether a unit of the latest charge was overdrawn before that charge.
+func (b *budget) wasOverdrawn(charge []registry.Amount) bool {
+	return slices.ContainsFunc(b.Total, func(total registry.Amount) bool {
+		charged := rules.AmountOf(charge, total.Unit)
+		return charged > 0 && rules.AmountOf(b.Spent, total.Unit) > total.Value+charged
+	})
+}
+
+// cancels reports whether overdrafts of a budget can cancel a job.
+func (s *state) cancels(b *budget) bool { return b.Cancel || !b.Wait && s.Format >= budgetStopFormat }
 
 // topUnder returns the highest job under a budget whose cancellation reaches the given one. That is the
 // budget's owner, unless a detached child or a finished parent lies between them.
@@ -70,7 +85,7 @@ func (s *state) stopsForOverdraft(id string) bool {
 	p, _ := s.processes.Get(id)
 	return slices.ContainsFunc(p.budgets, func(budgetID uint64) bool {
 		b := s.budgets.get(budgetID)
-		if !b.Cancel || b.overdrawnUnit(b.Spent) == "" {
+		if !s.cancels(b) || b.overdrawnUnit(b.Spent) == "" {
 			return false
 		}
 		top := s.topUnder(b, id)

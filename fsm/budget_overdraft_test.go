@@ -93,6 +93,35 @@ func TestOverdraft_Tree(t *testing.T) {
 	}
 }
 
+func TestOverdraft_SecondChargeCancelsByDefault(t *testing.T) {
+	const spared = "warned [child root], canceled []"
+	for name, c := range map[string]struct {
+		format uint32
+		wait   bool
+		link   registry.ParentLink
+		want   string
+	}{
+		"format 7": {format: 7, want: spared},
+		"attached": {format: 8, want: "warned [child root], canceled [root]"},
+		"detached": {format: 8, link: registry.ParentLink{Detached: true}, want: "warned [child root], canceled [child root]"},
+		"cleanup":  {format: 8, link: registry.ParentLink{Cleanup: true}, want: spared},
+		"waits":    {format: 8, wait: true, want: spared},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newBudgetRig(t, c.format, registry.Budget{Wait: c.wait})
+			r.start("child", "root", &c.link, nil)
+			r.use("child", tokenAmount(10))
+			r.use("child", tokenAmount(50))
+			want(t, "the first overdraft", r.affected(), spared)
+			r.use("child", append([]registry.Amount{{Unit: "calls", Value: 1}}, tokenAmount(0)...))
+			want(t, "a charge in another unit", r.affected(), spared)
+			r.use("child", tokenAmount(1))
+			want(t, "the next charge", r.affected(), c.want)
+			want(t, "consistency", r.m.CheckConsistency(), nil)
+		})
+	}
+}
+
 // ask requests a permit for a step, and returns "granted", "waits" or the code of the denial.
 func (r budgetRig) ask(id string, tokens uint64, cleanup bool) string {
 	request := registry.PermitRequest{Path: "next", Run: 1, Estimate: tokenAmount(tokens), Cleanup: cleanup}

@@ -22,7 +22,8 @@ type Budget struct {
 	Amounts []Amount `codec:"1,omitempty,format=4" form:"amounts,omitempty"`
 	// Wait makes a step that exhausts the budget wait for [Permits.RaiseBudget] instead of failing.
 	Wait bool `codec:"2,omitempty,format=4" form:"wait,omitempty"`
-	// Cancel cancels the job when reported usage overdraws the budget.
+	// Cancel cancels the job as soon as reported usage overdraws the budget. Without Cancel or Wait, the
+	// next charge does.
 	Cancel bool `codec:"3,omitempty,format=5" form:"cancel,omitempty"`
 	// Locked lets only an operator raise the budget.
 	Locked bool `codec:"4,omitempty,format=5" form:"locked,omitempty"`

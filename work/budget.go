@@ -29,8 +29,8 @@ func Budget(total Units) Option { return jobs.Options{Budget: total.amounts()}.A
 // WaitForBudget makes a step that exhausts the job's [Budget] wait for [RaiseBudget] instead of failing.
 func WaitForBudget() Option { return jobs.Options{WaitForBudget: new(true)}.Apply }
 
-// CancelOverBudget cancels the job when reported usage overdraws its [Budget], as that of a step without
-// a [StepEstimate] can. Otherwise the job only gets a warning.
+// CancelOverBudget cancels the job as soon as reported usage overdraws its [Budget], as that of a step without
+// a [StepEstimate] can. Otherwise the next charge cancels it, unless it has [WaitForBudget].
 func CancelOverBudget() Option { return jobs.Options{CancelOverBudget: new(true)}.Apply }
 
 // LockBudget lets only an operator raise the job's [Budget].

@@ -56,6 +56,17 @@ func TestOverdraft_RaiseAndContinueResumes(t *testing.T) {
 	}
 }
 
+func TestOverdraft_CancelsByDefaultAtTheNextCharge(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) { return "done", s.spendUnestimated(ctx) }, func(s *scenario) {
+		s.isCanceledByBudget()
+		s.did("0 1 2")
+		s.raise(1000)
+		check(t, s.resume(registry.Continuation{}))
+		s.completes("done")
+		s.did("0 1 2 3 4")
+	}, budgetOf(50))
+}
+
 func TestOverdraft_CancelsAgainWithoutARaise(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) { return nil, s.spendUnestimated(ctx) }, func(s *scenario) {
 		s.isCanceledByBudget()

@@ -148,10 +148,10 @@ var budgetChecks = []Check{
 			s.requests(root, refund, registry.FailureBudgetExhausted)
 			s.later(root.ClaimedAtMs)
 			s.append(root.ProcessID, registry.CancelRequest(root.ProcessID, nil))
-			refund.Run++
+			s.requests(root, costing(2, 2), registry.FailureBudgetExhausted)
+			refund.Run = 3
 			s.requests(root, refund, "granted")
 			s.settles(root, refund, 5)
-			s.requests(root, costing(3, 1), registry.FailureBudgetExhausted)
 			s.requests(s.leased(s.childOf(root.ProcessID, "undo", &registry.ParentLink{Cleanup: true})), costing(1, 2), "granted")
 			s.budgetIs(root, 1, 5, 2)
 		},

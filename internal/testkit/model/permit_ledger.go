@@ -37,6 +37,10 @@ type account struct {
 	canceled, deleted         bool
 	claimedAtMs, canceledAtMs uint64
 	own, tree                 amounts
+	// hasEnded is like finished, but outlasts a continue.
+	finished, hasEnded bool
+	// overBudget means that a charge to an overdrawn budget has asked for the cancellation of this generation.
+	overBudget bool
 
 	// leases counts the job's leases. leaseKeys are those of the last one.
 	leases    int
@@ -155,13 +159,17 @@ func (l *Ledger) Cancel(id string, atMs uint64) {
 }
 
 // Finish drops the waiters of a job. Its running steps last as long as its lease.
-func (l *Ledger) Finish(id string) { clear(l.jobs[id].waiters) }
+func (l *Ledger) Finish(id string) {
+	job := l.jobs[id]
+	job.finished, job.hasEnded = true, true
+	clear(job.waiters)
+}
 
 // Continue begins the next generation, which keeps the usage and the budgets.
 func (l *Ledger) Continue(id string, includeOnce bool) {
 	l.EndLease(id, LeaseReleased)
 	job := l.jobs[id]
-	job.canceled = false
+	job.canceled, job.finished, job.overBudget = false, false, false
 	if includeOnce {
 		clear(job.startedOnce)
 	}
@@ -219,25 +227,25 @@ func (l *Ledger) Settle(id string, s Settlement) {
 			maps.Copy(charge, run.estimate)
 			maps.Copy(charge, usage)
 		}
-		job.charge(charge, run.estimate, run.isCleanup)
+		job.settle(charge, run.estimate, run.isCleanup)
 		l.correctUnits(run, charge, true)
 		l.pauseByStep(run, s)
 	case late != nil:
-		job.charge(usage.above(late.estimate), nil, late.isCleanup)
+		job.settle(usage.above(late.estimate), nil, late.isCleanup)
 		l.correctUnits(late, usage, false)
 		l.pauseByStep(late, s)
 	default:
-		job.charge(usage, nil, false)
+		job.settle(usage, nil, false)
 	}
 }
 
-// CheckRecord compares the usage and the budgets that a job's record shows.
+// CheckRecord compares the usage, the budgets and the cancellation that a job's record shows.
 func (l *Ledger) CheckRecord(record registry.ProcessRecord) error {
 	job, shown := l.jobs[record.ID], cmp.Or(record.Runs.Usage, new(registry.Usage))
 	if !slices.Equal(amountsOf(shown.Own).list(), job.own.list()) || !slices.Equal(amountsOf(shown.Tree).list(), job.tree.list()) {
 		return fmt.Errorf("%s shows the usage %+v, want %v and in its tree %v", job.id, *shown, job.own, job.tree)
 	}
-	return l.checkBudgets(job.id, record.Budgets)
+	return cmp.Or(l.checkBudgets(job.id, record.Budgets), job.checkOverdraft(record.Runs.Cancellation))
 }
 
 // permits returns the running steps and the waiters of all jobs that satisfy wanted, oldest first.

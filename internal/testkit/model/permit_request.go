@@ -145,7 +145,9 @@ func (l *Ledger) Request(id string, r registry.PermitRequest, got registry.Permi
 	if earlier != nil {
 		delete(job.waiters, earlier.Path)
 	}
-	if code := l.denial(p); code != "" {
+	// A step that exhausts an overdrawn budget waits for the cancellation of its job.
+	waitsInstead := job.hasOverdrawnTop((*account).isCanceled) || got.Code == "" && job.hasOverdrawnTop((*account).mayAwaitCancel)
+	if code := l.denial(p); code != "" && (code != registry.FailureBudgetExhausted || !waitsInstead) {
 		return wantStatus(p, got, registry.PermitStatus{Code: code})
 	}
 	l.tickets++

@@ -147,7 +147,7 @@ func (b *Budget) Bind(flags *pflag.FlagSet, usage string) {
 	b.flags = flags
 	b.amounts.Bind(flags, "budget", usage)
 	flags.BoolVar(&b.wait, waitForBudgetFlag, false, `when the budget is exhausted, wait for "job budget --add" instead of failing the step`)
-	flags.BoolVar(&b.cancel, cancelOverBudgetFlag, false, "cancel the job when reported usage overdraws the budget")
+	flags.BoolVar(&b.cancel, cancelOverBudgetFlag, false, "cancel the job as soon as reported usage overdraws the budget, instead of at the next charge")
 	flags.BoolVar(&b.lock, lockBudgetFlag, false, "let only an operator raise the budget")
 }
 

@@ -45,7 +45,7 @@ export interface JobOptions {
   budget?: Amounts;
   /** A step that exhausts the budget waits for `raiseBudget`, instead of failing with `budget_exhausted`. */
   waitForBudget?: boolean;
-  /** Cancels the job when reported usage overdraws its budget. Otherwise the job only gets a warning. */
+  /** Cancels the job as soon as reported usage overdraws its budget, instead of at the next charge. */
   cancelOverBudget?: boolean;
   /** Only an operator may raise the budget. */
   lockBudget?: boolean;

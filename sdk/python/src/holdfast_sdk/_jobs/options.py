@@ -75,7 +75,7 @@ class JobOptions(TypedDict, total=False):
     wait_for_budget: bool
     """A step that exhausts the budget waits for `raise_budget` instead of failing."""
     cancel_over_budget: bool
-    """Cancels the job when reported usage overdraws its budget."""
+    """Cancels the job as soon as usage overdraws its budget, instead of at the next charge."""
     lock_budget: bool
     """Only an operator may raise the budget."""
     on_failure: FailureHandler | str
