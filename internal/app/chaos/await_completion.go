@@ -73,7 +73,7 @@ func (d *round) awaitJobs(ctx context.Context, p *progress) error {
 		}
 		if d.baseline == nil {
 			over, err := d.baselineOver(done, submitted, last)
-			if err != nil && submitted && d.anyUnfinished(ctx, hasDiverged) {
+			if err != nil && submitted && d.anyUnfinished(ctx, isRejected) {
 				return nil // they never finish, and the verdict says why
 			}
 			if over {
@@ -109,8 +109,9 @@ func wakesByItself(job *registry.ProcessRecord) bool {
 	return job.Runs.Parked != nil && job.Runs.Parked.Provisional || job.Runs.LateCall != nil
 }
 
-func hasDiverged(job *registry.ProcessRecord) bool {
-	return rules.FailureCode(job) == rules.FailureReplayDiverged
+// isRejected reports whether a job is retried without end, until other code is deployed.
+func isRejected(job *registry.ProcessRecord) bool {
+	return slices.Contains(rejections, rules.FailureCode(job))
 }
 
 // atRest reports whether every job that can finish has finished. Some cannot: they wait for a
@@ -129,7 +130,7 @@ func (d *round) atRest(ctx context.Context, now backlog, unchanged time.Duration
 	for record, err := range d.observer.AllNonTerminal(ctx) {
 		due := record.Runs.NotBeforeMs
 		dueSoon := due > clockMs && due-clockMs < uint64(nearDelay.Milliseconds())
-		if err != nil || dueSoon && !hasDiverged(&record) {
+		if err != nil || dueSoon && !isRejected(&record) {
 			return false
 		}
 	}

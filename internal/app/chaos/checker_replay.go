@@ -1,6 +1,8 @@
 package chaos
 
 import (
+	"slices"
+
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -8,12 +10,15 @@ import (
 // maxReplayMessageBytes leaves room for the paths of the call that was found and the missing one.
 const maxReplayMessageBytes = 400
 
-// checkReplays finds the jobs whose replay did not make the calls of the first run. The code is the
-// same throughout a run, so the handler's path depends on timing or on something else outside its steps.
+// rejections are the failure codes with which a worker rejects a job's code.
+var rejections = []string{rules.FailureReplayDiverged, rules.FailureNotDeterministic}
+
+// checkReplays finds the jobs whose replay did not make the calls of the first run, or could not. The code is
+// the same throughout a run, so the handler's path depends on timing or on something else outside its steps.
 func (j *roundChecker) checkReplays() {
 	for _, job := range j.jobs {
-		if message, diverged := divergence(&job.ProcessRecord); diverged {
-			j.addForJob(LevelFault, checkDiverged, job, "diverged in a replay: %s", rules.CutText(message, maxReplayMessageBytes))
+		if code, message := rejection(&job.ProcessRecord); code != "" {
+			j.addForJob(LevelFault, checkDiverged, job, "was rejected with %s: %s", code, rules.CutText(message, maxReplayMessageBytes))
 		}
 		if job.replayTimeout != nil {
 			j.addForJob(LevelFault, checkReplayTimeout, job, "may have taken another path in a replay: %s", rules.CutText(job.replayTimeout.Message, maxReplayMessageBytes))
@@ -21,15 +26,18 @@ func (j *roundChecker) checkReplays() {
 	}
 }
 
-// divergence also finds one from which the job has recovered, as long as its record lists that attempt.
-func divergence(job *registry.ProcessRecord) (message string, diverged bool) {
-	if last := job.Runs.LastFailure; last != nil && last.Code == rules.FailureReplayDiverged {
-		return last.Message, true
+// rejection also finds one from which the job has recovered, as long as its record lists that attempt.
+func rejection(job *registry.ProcessRecord) (code, message string) {
+	if output := job.Status.AwaitOutput; output != nil && slices.Contains(rejections, output.Code) {
+		return output.Code, output.Message // an at-most-once job is not retried
+	}
+	if last := job.Runs.LastFailure; last != nil && slices.Contains(rejections, last.Code) {
+		return last.Code, last.Message
 	}
 	for _, lease := range job.Runs.PastLeases {
-		if lease.Code == rules.FailureReplayDiverged {
-			return lease.Message, true
+		if slices.Contains(rejections, lease.Code) {
+			return lease.Code, lease.Message
 		}
 	}
-	return "", false
+	return "", ""
 }
