@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -118,9 +117,6 @@ func TestWorkerRun(t *testing.T) {
 		if _, err := fmt.Sscan(w.awaitText("tokens", ""), &first, &second); err != nil || second <= first {
 			t.Errorf("fencing tokens %d and %d: %v", first, second, err)
 		}
-		if strings.Contains(w.awaitText("log", "job completed"), "may be incomplete") {
-			t.Error("the worker warned of a complete result")
-		}
 	})
 	run("failures", func(t *testing.T) {
 		w := s.shellWorker(t, `echo "$HOLDFAST_ATTEMPT" >> attempts; seq 2000 >&2; echo "the cause" >&2; exit $(cat)`)
@@ -154,16 +150,21 @@ func TestWorkerRun(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	})
-	run("background processes may finish the output, but not stay", func(t *testing.T) {
-		slowtest.Mark(t)
-		w := s.shellWorker(t, `setsid sleep 600 & echo $! > pid; (sleep 0.1; echo late) &`)
-		if job, _ := w.result("--id", "cut"); string(job.Result) != `"late"` {
+	run("background processes may finish the output", func(t *testing.T) {
+		w := s.shellWorker(t, `(sleep 0.1; echo late) &`)
+		if job, _ := w.result(); string(job.Result) != `"late"` {
 			t.Errorf("%+v", job)
 		}
+	})
+	run("a background process that is killed fails the job", func(t *testing.T) {
+		slowtest.Mark(t)
+		w := s.shellWorker(t, `echo run >> runs; echo half; setsid sleep 600 & echo $! > pid`)
+		if job, code := w.result(); code != cmdline.ExitFailed || job.Error.Code != "output_refused" || !strings.Contains(job.Error.Message, "wait for them") {
+			t.Errorf("exit code %d, %+v", code, job)
+		}
 		w.awaitKilled()
-		w.awaitText("log", "killed the background processes")
-		if log := w.awaitText("log", "job completed"); !regexp.MustCompile(`level=WARN msg="result may be incomplete.* job=cut`).MatchString(log) {
-			t.Error("the worker did not warn")
+		if runs := w.awaitText("runs", "run"); runs != "run\n" {
+			t.Errorf("the command was repeated: %q", runs)
 		}
 	})
 	run("a cancel begins with SIGTERM", func(t *testing.T) {

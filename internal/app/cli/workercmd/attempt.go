@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"strings"
 	"sync"
@@ -35,8 +34,12 @@ const (
 var errOutputTooLarge = work.Fail(work.FailureOutput, fmt.Errorf(
 	"the command wrote more than %d bytes to stdout: write logs to stderr, and store a large result elsewhere and print its location", registry.MaxValueBytes))
 
+// errKilledLeftovers is permanent, because a retry would repeat the command's work, and end the same way.
+var errKilledLeftovers = work.Fail(work.FailureOutput, fmt.Errorf(
+	"the result may be incomplete, because background processes were killed %v after the command had exited: make the command wait for them, or stop them", linger))
+
 // runAttempt is the handler of worker run: it runs the command for one attempt at a job.
-func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.Run, input registry.JSON, command []string, f *workerFlags) (registry.JSON, error) {
+func (g *group) runAttempt(ctx context.Context, run *work.Run, input registry.JSON, command []string, f *workerFlags) (registry.JSON, error) {
 	if ctx.Err() != nil {
 		// A canceled job is replayed for its cleanup, and a command has none.
 		return nil, context.Cause(ctx)
@@ -80,8 +83,7 @@ func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.R
 	case !complete:
 		return nil, errors.New("the command has exited, but a process that it started still has its stdout open: redirect that process's output")
 	case child.KilledLeftovers():
-		// The command has done its work, which a failure would repeat.
-		logger.Warn("result may be incomplete: background processes were killed; make the command wait for them", "job", job.ID, "attempt", run.Attempt())
+		return nil, errKilledLeftovers
 	}
 	return stdout.result()
 }

@@ -57,8 +57,8 @@ or with more than 64 MiB or binary data, the job fails permanently.
 The command runs in its own process group. The group gets SIGTERM, and SIGKILL after --grace, when
 the job is canceled, its attempt times out or its lease is lost. The kill comes earlier if another
 worker could otherwise get the job. Background processes are killed two seconds after the command
-has exited. If the worker is killed or stays suspended, the command is killed before its lease expires,
-as described in "holdfast lease hold --help".
+has exited, which fails the job permanently. If the worker is killed or stays suspended, the command
+is killed before its lease expires, as described in "holdfast lease hold --help".
 
 On SIGTERM or Ctrl-C the worker claims no more jobs and waits up to --drain-timeout for its
 commands. It then stops them and releases their jobs, which does not count as a failed attempt.
@@ -175,7 +175,7 @@ func (g *group) runWorker(ctx context.Context, f *workerFlags, kind string, comm
 	return g.conn.WithClient(func(s remote.Server) error {
 		w := work.NewWorker(s, options...)
 		work.Handle(w, kind, func(ctx context.Context, run *work.Run, input registry.JSON) (registry.JSON, error) {
-			return g.runAttempt(ctx, logger, run, input, command, f)
+			return g.runAttempt(ctx, run, input, command, f)
 		})
 		logger.Info("worker started", "kind", kind, "concurrency", f.concurrency)
 		defer context.AfterFunc(ctx, func() {
