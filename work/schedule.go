@@ -57,8 +57,8 @@ const (
 // the gap, and the others are dropped. When it ends, a repeated time runs once, but expressions
 // that match every hour, such as "0 * * * *", run in each elapsed hour.
 //
-// If both day fields are restricted, a day that matches either one has a run. Unlike in a crontab,
-// a step such as "*/2" counts as a restriction, and the worker logs a warning where that matters.
+// If both day fields are restricted, a day that matches either one has a run. [Worker.Run] fails if a
+// new expression would mean other days in a crontab, as "0 3 1-7 * */7" does.
 //
 // Several calls may share a name and kind. If two of them match the same time, only the first
 // creates a job, and the worker logs an error. A [Timeout] counts from the scheduled time.

@@ -276,20 +276,16 @@ func TestSchedule_RejectionIsLoggedAndRetried(t *testing.T) {
 	})
 }
 
-func TestSchedule_WorkerWarnsOnceOfStepsInDayFields(t *testing.T) {
+func TestSchedule_AmbiguousExpressionStopsTheWorker(t *testing.T) {
 	inBubble(t, "first Sunday", func(t *testing.T, s *scheduled) {
-		var log strings.Builder
-		w := work.NewWorker(s, work.WithSweepInterval(time.Minute), work.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		w := work.NewWorker(s, work.WithSweepInterval(time.Minute), work.WithLogger(slog.New(slog.DiscardHandler)))
 		work.Handle(w, "report", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
 		work.Schedule(w, "first-sunday", "0 3 1-7 * */7", "report", nil)
 		work.Schedule(w, "odd-days", "0 3 */2 * *", "report", nil)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		if err := w.Run(ctx); err != nil {
-			t.Fatal(err)
-		}
-		if text := log.String(); strings.Count(text, "other days in a crontab") != 1 || !strings.Contains(text, "schedule=first-sunday") {
-			t.Error(text)
+		if err := w.Run(ctx); registry.CodeOf(err) != registry.CodeInvalidArgument || !strings.Contains(err.Error(), `write "0 3 1-7 * 0-7/7"`) {
+			t.Errorf("got %v, want an error with the unambiguous spelling", err)
 		}
 	})
 }

@@ -8,13 +8,14 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
 )
 
-func TestWarningOnlyWhereACrontabHasOtherDays(t *testing.T) {
+func TestAmbiguityOnlyWhereACrontabHasOtherDays(t *testing.T) {
 	for text, want := range map[string]string{
 		"0 3 1-7 * */7":                  `write "0 3 1-7 * 0-7/7"`,
-		"TZ=Europe/Berlin 0 3 */2 * mon": `write "0 3 1-31/2 * mon"`,
+		"TZ=Europe/Berlin 0 3 */2 * mon": `write "TZ=Europe/Berlin 0 3 1-31/2 * mon"`,
 		"*/5 * */2 * */2":                `write "*/5 * 1-31/2 * 0-7/2"`,
 		"0 3 */2 * 0-6":                  "either day field",
-		"0 3 1,* * 5":                    "both day fields",
+		"0 3 1,* * 5":                    `write "0 3 1,1-31 * 5"`,
+		"0 3 1,1-31 * 5":                 "",
 		"0 3 */2 * *":                    "",
 		"0 3 * * */2":                    "",
 		"0 3 */2 * ?":                    "",
@@ -25,8 +26,8 @@ func TestWarningOnlyWhereACrontabHasOtherDays(t *testing.T) {
 		"0 3 */2 * mox":                  "",
 		"@every 1h":                      "",
 	} {
-		if got := cron.Warning(text); !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("%q: warning %q, want %q", text, got, want)
+		if got := cron.Ambiguity(text); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
 }
@@ -57,9 +58,9 @@ func TestDialect(t *testing.T) {
 	}
 }
 
-func FuzzWarning(f *testing.F) {
+func FuzzAmbiguity(f *testing.F) {
 	for _, text := range []string{"0 3 1-7 * */7", "TZ=Asia/Gaza 0 3 ?/2,5 * 1,*", "@every 1h 2 3 4", "0 3 , * ,"} {
 		f.Add(text)
 	}
-	f.Fuzz(func(_ *testing.T, text string) { cron.Warning(text) })
+	f.Fuzz(func(_ *testing.T, text string) { cron.Ambiguity(text) })
 }
