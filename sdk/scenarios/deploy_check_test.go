@@ -198,7 +198,10 @@ func (w *world) checkDeploy(t *testing.T, language, kind string, settings []stri
 
 func (w *world) runCheck(t *testing.T, args, settings []string) (report deploycheck.Report, code int) {
 	t.Helper()
-	args = append([]string{"job", "check", "--addrs", strings.Join(w.cluster.Addrs(), ","), "--output=json", "--max-findings=0"}, args...)
+	if !slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--max-findings") }) {
+		args = append([]string{"--max-findings=0"}, args...)
+	}
+	args = append([]string{"job", "check", "--addrs", strings.Join(w.cluster.Addrs(), ","), "--output=json"}, args...)
 	cmd := exec.CommandContext(t.Context(), w.binary, args...)
 	var stderr bytes.Buffer
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), settings...), &stderr

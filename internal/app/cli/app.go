@@ -209,8 +209,9 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if err := a.checkGlobalFlags(); err != nil {
 		return a.env.Blame(err)
 	}
-	for _, name := range cmdline.Overridden(cmd, a.args) {
-		a.term.Notice("warning: --%s takes one value, so only the last is used; run the command once for each", name)
+	// A node's settings come in layers, so a later flag may override that of a unit file or an image.
+	if err := cmdline.RejectRepeats(cmd, a.args); err != nil && cmd.Name() != "serve" {
+		return err
 	}
 	a.conn.FallsBack = !cmd.Flags().Changed("addrs")
 	if a.term.Format == ui.FormatText { // in JSON, only "get" adds the view to a record

@@ -318,6 +318,9 @@ func confined(t *testing.T, example []string) (args []string) {
 		args = append(args, strings.TrimPrefix(arg, "/"))
 	}
 	if args[0] == "health" {
+		if at := slices.Index(args, "--http-addr"); at >= 0 {
+			args = slices.Delete(args, at, at+2)
+		}
 		args = append(args, "--http-addr", nodetest.FreeAddrs(t, 1)[0])
 	}
 	return args

@@ -42,7 +42,11 @@ func TestCertIssue(t *testing.T) {
 	}
 	issue := func(args string) outcome {
 		t.Helper()
-		return d.run(append([]string{"cert", "issue", "--dir", dir}, strings.Fields(args)...)...)
+		command := strings.Fields("cert issue " + args)
+		if !strings.Contains(args, "--dir") {
+			command = append(command, "--dir", dir)
+		}
+		return d.run(command...)
 	}
 
 	if got := issue("--client mail --role app --days 30"); got.code != cmdline.ExitOK || !strings.Contains(got.stdout, "mail-key.pem") {

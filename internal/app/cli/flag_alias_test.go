@@ -29,7 +29,6 @@ func TestFlagAlias_BehavesLikeItsFlag(t *testing.T) {
 			}
 			for _, flags := range [][]string{
 				{test.alias, test.value},
-				{test.alias, test.other, test.alias, test.value},
 				{test.alias, test.value, test.name, test.value},
 			} {
 				if got := run(flags...); got != want {

@@ -206,17 +206,25 @@ func TestJobSubmit_OutputErrorSaysWhatWasSubmitted(t *testing.T) {
 	}
 }
 
-func TestJobSubmit_WarnsOfAnIgnoredFile(t *testing.T) {
+func TestJobSubmit_RejectsSeveralFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, name := range []string{"a.jsonl", "b.jsonl", "script"} {
 		if err := os.WriteFile(name, []byte(`{"kind":"k"}`), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for more, warns := range map[string]bool{"b.jsonl": true, "--jobs=b.jsonl": true, "--jobs=a.jsonl": false, "script": false} {
-		got := newDesk(t).runWith("", "job", "submit", "--jobs", "a.jsonl", more)
-		if got.code != cmdline.ExitOK || strings.Contains(got.stderr, "warning: --jobs takes one") != warns {
-			t.Errorf("%s: got %+v, want a warning: %t", more, got, warns)
+	for args, code := range map[string]int{
+		"--jobs a.jsonl b.jsonl":        cmdline.ExitUsage,
+		"--jobs a.jsonl script":         cmdline.ExitUsage,
+		"k --jobs a.jsonl b.jsonl":      cmdline.ExitUsage,
+		"--jobs a.jsonl --jobs=b.jsonl": cmdline.ExitUsage,
+		"--jobs a.jsonl --jobs=a.jsonl": cmdline.ExitOK,
+		"--jobs a.jsonl k":              cmdline.ExitOK,
+		"script --jobs a.jsonl":         cmdline.ExitOK,
+	} {
+		got := newDesk(t).run(strings.Fields("job submit " + args)...)
+		if got.code != code || code == cmdline.ExitUsage && (got.stdout != "" || !strings.Contains(got.stderr, "--jobs takes one")) {
+			t.Errorf("%s: got %+v, want the exit code %d", args, got, code)
 		}
 	}
 }

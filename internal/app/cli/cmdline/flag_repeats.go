@@ -1,30 +1,44 @@
 package cmdline
 
 import (
-	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
-// selectors are the flags that say what a command works on. Someone who repeats one means all of its
-// values, whereas other flags are repeated to override a script's default.
-var selectors = []string{"jobs", "kind", "status", "code", "id-prefix", "owner", "caused-by"}
-
-// Overridden returns the selectors that take one value, but have several in the command line args.
-func Overridden(cmd *cobra.Command, args []string) (names []string) {
+// RejectRepeats returns a usage error if the command line args has different values for a flag that takes
+// one, or for a key of a KEY=VALUE flag. The parser would silently use only the last.
+func RejectRepeats(cmd *cobra.Command, args []string) error {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.AddFlagSet(cmd.Flags())
-	last := make(map[string]string)
-	// Cobra has parsed the same arguments, and reported any error.
-	_ = flags.ParseAll(args, func(flag *pflag.Flag, value string) error {
-		earlier, repeated := last[flag.Name]
-		last[flag.Name] = value
-		if repeated && earlier != value && flag.Value.Type() == KindText && slices.Contains(selectors, flag.Name) {
-			names = append(names, flag.Name)
+	given := make(map[string]string)
+	// Cobra has parsed the same arguments, and reported any syntax error.
+	return flags.ParseAll(args, func(flag *pflag.Flag, text string) error {
+		for name, value := range singleValues(flag, text) {
+			// The error omits the values, which may be secrets.
+			if earlier, repeated := given[name]; repeated && earlier != value {
+				return Usagef("--"+flag.Name, "--%s takes one value, but got several: remove the others, or run the command once for each", name)
+			}
+			given[name] = value
 		}
 		return nil
 	})
-	slices.Sort(names)
-	return slices.Compact(names)
+}
+
+// singleValues returns, by name, the values in a flag's text that a repeat of the flag would replace.
+func singleValues(flag *pflag.Flag, text string) map[string]string {
+	values := make(map[string]string)
+	switch flag.Value.Type() {
+	case KindTexts, "stringSlice":
+	case "stringToString":
+		for pair := range strings.SplitSeq(text, ",") {
+			if key, value, ok := strings.Cut(pair, "="); ok {
+				values[flag.Name+" "+key] = value
+			}
+		}
+	default:
+		values[flag.Name] = text
+	}
+	return values
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -40,6 +39,8 @@ type submitFlags struct {
 	file    *string
 	wait    bool
 	signal  signalFlags
+	// argsBeforeFile tells the kind from the further matches of a pattern such as --jobs *.jsonl.
+	argsBeforeFile int
 }
 
 func Submit(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
@@ -111,7 +112,10 @@ in the same order.`,
 func (f *submitFlags) bind(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	cmdline.BindOptional(flags, &f.options.ID, "id", "job `id`, which is also the idempotency key (default generated)")
-	cmdline.BindOptional(flags, &f.file, "jobs", "JSON Lines `file` with one job per line, or - for stdin")
+	flags.Var(&cmdline.Field{Kind: cmdline.KindText, Parse: func(path string) error {
+		f.file, f.argsBeforeFile = &path, flags.NArg()
+		return nil
+	}}, "jobs", "JSON Lines `file` with one job per line, or - for stdin")
 	flags.BoolVar(&f.wait, "wait", false, "wait for the job to finish, and print its result")
 	f.options.NotBefore = new(registry.Moment)
 	f.options.Once = flags.Bool("once", false, "at-most-once execution: never start the job a second time")
@@ -141,6 +145,8 @@ func (f *submitFlags) checkArgs(cmd *cobra.Command, args []string) error {
 	switch {
 	case len(args) == 0 && f.file == nil:
 		return cmdline.Usagef("kind", "%s needs the kind, or --jobs FILE: %s", cmd.CommandPath(), cmd.UseLine())
+	case f.file != nil && slices.ContainsFunc(args[f.argsBeforeFile:], isFile):
+		return cmdline.Usagef("--jobs", "--jobs takes one file, but got several: join them, as in `cat *.jsonl | holdfast job submit --jobs -`, and put a default kind before --jobs")
 	case len(args) > 1 && f.file != nil:
 		return cmdline.Usagef("input", "with --jobs, each line has its own input: pass at most the default kind")
 	case len(args) > 2:
@@ -190,12 +196,7 @@ func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string)
 	if f.file == nil {
 		return []*jobSpec{&checked}, nil
 	}
-	specs, err := g.readJobs(ctx, *f.file, &spec)
-	// A pattern such as *.jsonl that matches two files passes the second as the kind.
-	if err == nil && len(args) > 0 && filepath.Ext(args[0]) == filepath.Ext(*f.file) && isFile(args[0]) {
-		g.term.Notice("warning: --jobs takes one file, so %s is the default kind, and its jobs are not submitted", args[0])
-	}
-	return specs, err
+	return g.readJobs(ctx, *f.file, &spec)
 }
 
 func isFile(path string) bool {
