@@ -83,7 +83,7 @@ func TestJobBudget(t *testing.T) {
 	d.shows(t, "job budget root --add tokens=1", `to resume the failed job holdfast job continue root$`)
 	d.shows(t, "job budget child --add tokens=1", `to resume the failed job holdfast job continue root$`)
 	copied := decode[registry.ProcessRecord](t, d.must("job", "retry", "root", "--again", "--output", "json")).ID
-	d.shows(t, "job get "+copied, `initial budget microdollars=7, tokens=100; waits`)
+	d.shows(t, "job get "+copied, `budget microdollars 0 of 7, tokens 0 of 100; waits`)
 	d.shows(t, "job budget "+copied, copied+` tokens 100 0 0 100 wait$`)
 	d.shows(t, "job retry child --again", `the budget of root does not limit it`)
 }
