@@ -81,10 +81,14 @@ const intended: Record<string, Program> = {
   "the children of a block that has timed out": (run) =>
     run.timeout("limit", dayMs, () => [child(run, "a"), child(run, "b")][0]).catch(nameOf),
   "a detached child": (run) => void run.spawn("child", "workflow", null, { ...endless, detached: true }),
-  "an unused timer or wait": (run) => void [run.sleep("nap", dayMs), run.waitFor("stop").then(String)],
+  "an unused timer or wait"(run) {
+    void run.sleep("nap", dayMs);
+    void run.waitFor("stop").then(String);
+  },
   "what run.abortable leaves": (run) =>
     run.abortable(() => {
-      void [slow(run), child(run, "child")];
+      void slow(run);
+      void child(run, "child");
       return fast(run);
     }),
   "a step that is aborted"(run) {
@@ -104,7 +108,8 @@ for (const [name, program] of Object.entries(intended)) {
 
 test("a workflow that fails with open calls keeps its own error", async () => {
   const id = await h.start((run) => {
-    void [slow(run), child(run, "child")];
+    void slow(run);
+    void child(run, "child");
     decline();
   });
   assert.match(await h.failure(id), /^declined/);

@@ -32,7 +32,7 @@ export function asSchema<T>(fn: () => T): T {
 
 /** Returns a function that restores the originals, which may be the fakes of a test. */
 export function replaceClock(): () => void {
-  const [{ random }, { now }, original] = [Math, Date, Date];
+  const [original, now, random] = [Date, Date.now.bind(Date), Math.random.bind(Math)];
   const time = () => replayable()?.workflow.nowMs ?? now();
   const date = new Proxy(original, {
     apply: () => new original(time()).toString(),

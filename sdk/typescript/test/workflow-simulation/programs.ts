@@ -63,7 +63,7 @@ export async function interpret({ body, shares }: Program, calls: Calls): Promis
 
 /** Lets a branch or child lose a race at once, so that it is no missing `await`. */
 function leave(branch: PromiseLike<unknown>): void {
-  void Promise.race([undefined, branch]);
+  void Promise.race([Promise.resolve(), branch]);
 }
 
 interface Variables {
