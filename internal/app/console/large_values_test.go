@@ -66,6 +66,7 @@ func testLargeValues(t *testing.T, s *site, b *browser) {
 		})
 	}
 	b.click("Retry")
+	b.click(copyAgain)
 	b.fill("reason", "once more")
 	b.click("Retry job")
 	b.see("Caused by\nscan")

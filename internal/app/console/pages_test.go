@@ -223,6 +223,7 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.click("Cancel job")
 	b.see("Cancelled", "the trip is off")
 	b.repairBy("copy")
+	b.click(copyAgain)
 	b.fill("reason", "the trip is on")
 	b.click("Retry job")
 	b.see("Caused by\ntrip-1")

@@ -60,7 +60,7 @@ func TestATreeIsShown(t *testing.T) {
 	b.fill("reason", "once more")
 	b.click("Retry job")
 	b.see("would never read a copy")
-	b.await("another copy is asked for", `document.querySelector('[name=another]').checked = true`)
+	b.await("another copy is asked for", `document.querySelector('[name=again]').checked = true`)
 	b.click("Retry job")
 	b.see("Caused by\na")
 	copies, err := s.ListProcesses(t.Context(), registry.ProcessListFilter{CausedBy: "a"}, registry.PageRequest{})

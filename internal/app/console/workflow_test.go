@@ -57,9 +57,9 @@ func TestRunView_Workflow(t *testing.T) {
 	}
 	b.picture()
 	b.click("Repair")
-	b.see(`may have called "release"`, "use restart", "--from work.cancel/5")
-	b.await("it cannot be confirmed", `document.querySelector('dialog .strong').disabled`)
-	b.fill("way", "end")
+	b.see(`has called "release"`, "holdfast job restart trip-2")
+	b.cannotConfirm()
+	b.click(override)
 	b.see("keeps 1 result")
 
 	b.open("process?id=trip-1")

@@ -7,6 +7,8 @@ import { field, h, showDialog, update } from './dom.js'
 
 export const random = (bytes) => [...crypto.getRandomValues(new Uint8Array(bytes))].map((byte) => byte.toString(16).padStart(2, '0')).join('')
 
+export const rejection = (error) => h('p', { class: 'problem', role: 'alert' }, error.message)
+
 // A preview can be costly, so it waits for a pause in the typing.
 const typingPauseMs = 250
 
@@ -16,7 +18,7 @@ const typingPauseMs = 250
 // and a request ID, which stays the same after a lost response, so that nothing happens twice.
 // If act returns an address, that page is opened.
 // choices are the fields that text depends on: it gets their values, and is called again when
-// they change. It may return { plan, warnings, button }. The first two go above and below them.
+// they change. It may return { plan, button, rejected }, and a rejected plan cannot be confirmed.
 /**
  * @typedef {Record<string, string>} Values
  * @typedef {{id: string, sequence: number, floor: number}} Session
@@ -28,12 +30,9 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
   const problem = h('p', { class: 'problem', role: 'alert' })
   const leave = h('button', { type: 'button', onclick: () => dialog.close() }, keep)
   const send = h('button', { class: 'strong' }, button)
-  const told = h('div', { id: 'told', tabindex: choices.length > 0 && 0, 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
-  const warned = h('div', { class: 'warnings', 'aria-live': 'polite' })
-  // In a small window the buttons stay in view, and the warnings may not.
-  const reminder = h('button', { type: 'button', class: 'quiet reminder', hidden: true, onclick: () => warned.scrollIntoView() }, 'Read the warning first')
+  const told = h('div', { id: 'told', 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
   const chosen = h('div', { class: 'choices', oninput: () => schedulePreview(typingPauseMs) }, choices)
-  const inputs = h('div', { class: 'inputs' }, chosen, warned, fields,
+  const inputs = h('div', { class: 'inputs' }, chosen, fields,
     reason && field('Reason', h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })))
   const values = () => Object.fromEntries(new FormData(send.form))
   let timer
@@ -44,14 +43,13 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
     timer = setTimeout(() => { previews = previews.then(preview.bind(null, timer)) }, delayMs)
   }
   async function preview(asked) {
-    const answer = asked === timer && await text(values()).catch((error) => ({ error }))
+    const answer = asked === timer && await text(values()).catch((error) => ({ plan: rejection(error), rejected: true }))
     if (asked !== timer) return // the choices have changed since
-    update(told, answer.error ? h('p', { class: 'problem', role: 'alert' }, answer.error.message) : answer.plan ?? answer)
-    update(warned, answer.warnings?.map((warning) => warning && h('p', {}, h('b', {}, 'Warning: '), warning)))
+    update(told, answer.plan ?? answer)
     update(problem)
     update(send, answer.button ?? button)
-    reminder.hidden = warned.childElementCount === 0
-    send.disabled = Boolean(answer.error)
+    send.disabled = Boolean(answer.rejected)
+    told.querySelector('.problem')?.scrollIntoView({ block: 'nearest' })
   }
   if (typeof text !== 'string') schedulePreview(0)
   async function onsubmit(event) {
@@ -81,7 +79,7 @@ export function ask({ title, text, button, keep = 'Not now', choices = [], field
   }
   const dialog = showDialog({ 'aria-labelledby': 'asked', 'aria-describedby': 'told' }, h('form', { onsubmit },
     h('h2', { id: 'asked' }, title), told, inputs, problem,
-    h('div', { class: 'buttons' }, reminder, leave, send)))
+    h('div', { class: 'buttons' }, leave, send)))
   // The Enter that opened the dialog must not confirm it too, if it is held down.
   const first = dialog.querySelector('input:not([type=checkbox]), select, textarea') ?? leave
   first.focus()

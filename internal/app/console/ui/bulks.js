@@ -32,7 +32,7 @@ const reasons = {
   once: 'at-most-once work would run again',
   externally_owned: 'externally owned, so no worker would run the job',
   no_such_step: 'no recorded call has that name',
-  needs_from: 'unsafe to continue this way: open Repair on the job to see why',
+  needs_from: 'could resume undone work or repeat an effect: open Repair on the job to see why',
   running: 'a child that would be spawned again is still running',
   retried: 'a retry has made a copy: repair the right one',
   duplicate: 'another job has the unique key',
@@ -76,8 +76,6 @@ function readiness(action, { delayed, first_due_ms: first, last_due_ms: last }, 
   return `${count(delayed, 'keeps its delay', 'keep their delays')}, due ${due}. ${delayed < done ? 'The others are ready to run as soon as they are changed. ' : ''}`
 }
 
-const rerunWarning = 'The named calls run again even if they had finished, or if later calls have replaced them. Check the plan of one job first.'
-
 // filterText names every field of a filter, as DescribeBulk does for an operation that has started.
 const filterText = (filter) => Object.entries(filter).map(([name, value]) => {
   const words = name.replace(/_ms$/, '').replaceAll('_', ' ')
@@ -88,12 +86,11 @@ const filterText = (filter) => Object.entries(filter).map(([name, value]) => {
 const begin = (spec, group) => ask({
   title: `${actions[spec.action].name} all ${group ? `jobs of “${group}”` : 'matching jobs'}?`,
   async text(values) {
-    const rerun = rerunOf(values)
-    const preview = await read('PreviewBulk', { spec: { ...spec, rerun } })
+    const preview = await read('PreviewBulk', { spec: { ...spec, rerun: rerunOf(values) } })
     const done = preview.selected - sum(preview.refused)
     const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ') + (preview.causes.length > 5 ? '; and other causes' : '')
     const plan = `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${readiness(spec.action, preview, done)}${causes}`
-    return { plan: [h('p', {}, h('b', {}, `Filter: ${filterText(spec.filter)}.`)), h('p', {}, plan)], warnings: [rerun && rerunWarning] }
+    return [h('p', {}, h('b', {}, `Filter: ${filterText(spec.filter)}.`)), h('p', {}, plan)]
   },
   choices: spec.action === 'continue' ? [rerunField()] : [],
   fields: [field('Spread', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],

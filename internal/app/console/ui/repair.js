@@ -2,17 +2,17 @@
 // The dialog that runs a finished job again. It shows the cluster's plan for each choice before anything changes.
 
 import { call, now } from './api.js'
-import { ask } from './ask.js'
-import { field, h } from './dom.js'
+import { ask, rejection } from './ask.js'
+import { field, h, update } from './dom.js'
 import { processAddress } from './links.js'
-import { fromField, short, spaced } from './text.js'
+import { fromField, shellOperand, short, spaced, toField } from './text.js'
 import { count, failure, firstFew, noun, number, within } from './words.js'
 
 /**
  * @typedef {import('./history.js').History} History
  * @typedef {import('./history.js').ProcessRecord} ProcessRecord
  * @typedef {import('./ask.js').Values} Values
- * @typedef {{plan: unknown, warnings: unknown[], facts?: unknown}} Preview
+ * @typedef {{plan: unknown, facts?: string}} Preview The facts are what the plan says, without the times.
  */
 
 /** As registry.MaxRerunNames. */
@@ -21,14 +21,16 @@ const maxRerunNames = 100
 /** The labels have the CLI's words, which the cluster uses when it rejects a repair. */
 const ways = {
   continue: 'Continue',
-  end: 'Resume, and keep every result (--from work.end)',
-  from: 'Repeat from a step (--from)',
   restart: 'Restart',
+  from: 'Repeat from a step (--from)',
   copy: 'Retry as a copy',
 }
 
 /** @type {(name: string, text: unknown, props?: object) => Element} */
 const checkbox = (name, text, props) => h('label', { class: 'check' }, h('input', { type: 'checkbox', name, ...props }), h('span', {}, text))
+
+/** @param {object} [props] */
+const againField = (props) => checkbox('again', 'Copy it even if finished work runs again, or it has been retried (--again)', props)
 
 const onceField = () => checkbox('once', 'Also repeat at-most-once jobs and steps (--include-once)')
 
@@ -47,9 +49,9 @@ export function rerunOf(values) {
 
 /** @param {Values} values */
 function continuationOf(values) {
-  const how = { include_once: Boolean(values.once), reason: values.reason }
+  const how = { include_once: Boolean(values.once), force: values.force ? true : undefined, reason: values.reason }
   if (values.way === 'restart') return { ...how, restart: true }
-  if (values.way !== 'from') return { ...how, from: values.way === 'end' ? 'work.end' : '', rerun: rerunOf(values) }
+  if (values.way !== 'from') return { ...how, rerun: rerunOf(values) }
   const from = fromField(values.from)
   if (!from) throw new Error('Enter the path of a step or scope, such as order/charge.')
   return { ...how, from }
@@ -109,18 +111,39 @@ async function previewContinue(history, values) {
     children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
     handled.length > 0 && `The failure of ${firstFew(handled.map((/** @type {string} */ id) => short(id)))} is kept, because it was handled.`,
     due > 0 && `It keeps its delay, and is ready ${within(due, now())}.`,
-  ]
-  const warnings = [
     ...plan.warnings ?? [],
     ancestor && `${short(ancestor)} has proceeded without it and may have done the work another way.`,
   ]
-  return { plan: lines.map((line) => line && h('p', {}, line)), warnings, facts: [plan, children, handled, ancestor] }
+  return { plan: lines.map((line) => line && h('p', {}, line)), facts: JSON.stringify([plan, children, handled, ancestor]) }
 }
 
 /**
- * @param {ProcessRecord} record
- * @returns {Preview}
+ * Previews without the override first, so that the operator sees the risk that it accepts.
+ * @type {(history: History, values: Values) => Promise<Partial<Preview> & {risk?: Error}>}
  */
+const previewChoice = (history, values) => previewContinue(history, { ...values, force: '' }).catch(async (risk) => {
+  if (risk.field !== 'force') throw risk
+  return { ...values.force ? await previewContinue(history, values) : {}, risk }
+})
+
+/**
+ * Returns a button that chooses the first command of a rejection, which is the safest.
+ * @type {(risk: Error, history: History, select: HTMLSelectElement) => unknown}
+ */
+function safeRepair({ message }, history, select) {
+  const [command = '', way] = /`holdfast job (restart|continue) .*?`/.exec(message) ?? []
+  const undo = history.recordedFailures().find(({ name }) => command.endsWith(`--rerun ${shellOperand(name)}\``))?.name
+  function onclick() {
+    select.form?.reset()
+    select.value = way
+    if (undo && select.form) select.form.rerun.value = toField(undo)
+    select.dispatchEvent(new Event('input', { bubbles: true }))
+    select.focus()
+  }
+  return (undo || way === 'restart') && h('button', { type: 'button', class: 'strong', onclick }, undo ? `Finish the undo ${short(undo)}` : 'Restart instead')
+}
+
+/** @param {ProcessRecord} record */
 function previewCopy({ id, status, runs, unique, budget, budgets }) {
   const succeeded = status.state === 'completed'
   const sentences = [
@@ -129,14 +152,14 @@ function previewCopy({ id, status, runs, unique, budget, budgets }) {
     budget && 'The copy gets a new budget of the initial size.',
     budgets?.some((/** @type {{process_id: string}} */ other) => other.process_id !== id) && 'The budgets of its ancestors do not limit the copy.',
     runs?.not_before_ms && `The copy keeps the delay, and is ready ${within(runs.not_before_ms, now())}.`,
-    !succeeded && 'If its work is already running or has succeeded, that is shown instead.',
+    !succeeded && 'Without --again, if its work is already running or has succeeded, that is shown instead.',
   ]
-  return { plan: sentences.filter(Boolean).join(' '), warnings: ['The copy runs every step again with new idempotency keys, so their effects may happen twice.'] }
+  return [h('p', {}, h('b', {}, 'Runs every step again with new idempotency keys, so their effects may happen twice.')), h('p', {}, sentences.filter(Boolean).join(' '))]
 }
 
 /** @type {(record: ProcessRecord, values: Values, key: string) => Promise<string>} */
-async function copy({ id, status }, { reason, another, once }, key) {
-  const request = { job_id: id, again: status.state === 'completed' || Boolean(another), include_once: Boolean(once), reason, request_id: key }
+async function copy({ id }, { reason, again, once }, key) {
+  const request = { job_id: id, again: Boolean(again), include_once: Boolean(once), reason, request_id: key }
   const { job } = await call('RetryJob', request)
   return processAddress(job.id)
 }
@@ -149,7 +172,7 @@ export const retry = (record) => ask({
   title: `Retry ${short(record.id)}?`,
   text: async () => previewCopy(record),
   button: `Retry ${noun(record)}`,
-  fields: [onceField()],
+  fields: [againField({ required: true }), onceField()],
   act: (values, session) => copy(record, values, session.id),
 })
 
@@ -160,39 +183,38 @@ export const retry = (record) => ask({
 export function repair(record, history) {
   const reruns = h('div', {})
   const start = h('div', { hidden: true }, field('Step or scope', h('input', { name: 'from', autocomplete: 'off', spellcheck: 'false' })))
-  const another = h('div', { hidden: true }, checkbox('another', 'Start another copy, regardless of earlier retries (--again)'))
-  /** @param {{target: HTMLSelectElement}} event */
-  function showFields({ target: { value: way } }) {
-    reruns.toggleAttribute('hidden', way !== 'continue' && way !== 'end')
-    start.toggleAttribute('hidden', way !== 'from')
-    another.toggleAttribute('hidden', way !== 'copy')
+  const another = h('div', { hidden: true }, againField())
+  const override = h('div', {})
+  const offered = Object.entries(ways).filter(([way]) => way !== 'copy' || !record.runs?.failure_of)
+  const select = /** @type {HTMLSelectElement} */ (h('select', { name: 'way' }, offered.map(([value, text]) => h('option', { value }, text))))
+  function onChoice() {
+    reruns.toggleAttribute('hidden', select.value !== 'continue')
+    start.toggleAttribute('hidden', select.value !== 'from')
+    another.toggleAttribute('hidden', select.value !== 'copy')
+    override.replaceChildren() // an override is for one rejection
   }
   if (record.runs?.workflow) {
     // A long history may still be loading.
     Promise.allSettled([history.more && history.reading]).then(() => reruns.append(handledFailures(record, history), rerunField()))
   }
-  const offered = Object.entries(ways).filter(([way]) => way !== 'copy' || !record.runs?.failure_of)
-  let shown = ''
+  /** @type {string | undefined} */
+  let shown
   ask({
     title: `Repair ${short(record.id)}?`,
     async text(values) {
-      if (values.way === 'copy') return { ...previewCopy(record), button: `Retry ${noun(record)}` }
-      const preview = await previewContinue(history, values).catch((error) => {
-        // The cluster names --rerun far into a long rejection, where it may be out of view.
-        const canTick = reruns.querySelector('fieldset') && !rerunOf(values) && error.message.includes('--rerun')
-        throw canTick ? new Error(`Tick the handled failures that should run again, such as a failed undo, unless later calls have undone or replaced their work. ${error.message}`) : error
-      })
-      shown = JSON.stringify(preview.facts)
-      return { ...preview, button: `${values.way === 'restart' ? 'Restart' : 'Continue'} ${noun(record)}` }
+      if (values.way === 'copy') return { plan: previewCopy(record), button: `Retry ${noun(record)}` }
+      const { plan, facts, risk } = await previewChoice(history, values)
+      shown = facts
+      if (!values.force) update(override, risk && checkbox('force', 'Override: I have checked that this repair is safe (--force)'))
+      if (!risk) return { plan, button: `${values.way === 'restart' ? 'Restart' : 'Continue'} ${noun(record)}` }
+      if (plan) return { plan: [rejection(risk), plan], button: 'Override and continue' }
+      return { plan: [rejection(risk), safeRepair(risk, history, select)], rejected: true }
     },
     button: `Repair ${noun(record)}`,
-    choices: [
-      field('How', h('select', { name: 'way', onchange: showFields }, offered.map(([value, text]) => h('option', { value }, text)))),
-      reruns, start, another, onceField(),
-    ],
+    choices: [h('div', { oninput: onChoice }, field('How', select), reruns, start, another, onceField()), override],
     async verify(values) {
       const { life } = await call('GetProcess', { process_id: record.id })
-      const same = life === record.life && (values.way === 'copy' || JSON.stringify((await previewContinue(history, values)).facts) === shown)
+      const same = life === record.life && (values.way === 'copy' || (await previewChoice(history, values)).facts === shown)
       if (!same) throw new Error(`This ${noun(record)} has changed, so it was not repaired. Close this dialog, and review it again.`)
     },
     act: (values, session) => values.way === 'copy' ? copy(record, values, session.id) : call('ContinueProcess', { process_id: record.id, how: continuationOf(values), session }),
