@@ -182,6 +182,8 @@ func (p workflowPlan) findReopened(v verdict) *RerunProblem {
 			lastRerun = event.Sequence
 		case event.lostToCall && start != nil && start.Sequence > lastRerun:
 			// A wait loses again, unless it is open while a call runs again.
+		case p.UndoOnly && e.Kind != KindInterrupted:
+			// No other work can start, with or without a timeout or cancellation.
 		case e.Kind == KindInterrupted, e.isTimeout() && !gaveUp[event.turn]:
 			return &RerunProblem{Reopened: event.label()}
 		case e.Kind == KindCanceled && p.KeepsCause && !gaveUp[event.turn]:

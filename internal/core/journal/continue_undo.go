@@ -46,8 +46,10 @@ func (p workflowPlan) checkRerun(v verdict) *Unsafe {
 	calls := p.calls()
 	follows := p.followers(calls, named)
 	// The turns after a cut are not compared with the code. So a deploy could resume another item of a map
-	// that has cleaned up after an error of its own code, which is no input.
-	reacts := p.followers(calls, func(*plannedEvent) bool { return true })
+	// that has cleaned up after an error of its own code, which is no input. Only that item's failure explains a cleanup.
+	reacts := p.followers(calls, func(event *plannedEvent) bool {
+		return event.afterCut && !v.clears(event) && len(itemsAround(event.Entry.Path)) > 0
+	})
 	undos := slices.DeleteFunc(calls, func(call *plannedCall) bool {
 		return !follows[call] && !(call.latest.afterCut && call.cleansUp(v) && !reacts[call])
 	})
@@ -72,6 +74,16 @@ func (p workflowPlan) checkPending() *Unsafe {
 	return p.unsafeAfter(slices.DeleteFunc(calls, func(call *plannedCall) bool {
 		return !follows[call] || !call.latest.inherited || !call.latest.pending() || !call.keepsWork()
 	}))
+}
+
+// undoesOwnError reports whether a call of a cleanup is open although nothing has failed. A continue
+// discards the record of that call, so corrected code would not diverge.
+func (p workflowPlan) undoesOwnError() bool {
+	calls := p.calls()
+	reacts := p.followers(calls, func(*plannedEvent) bool { return true })
+	return slices.ContainsFunc(calls, func(call *plannedCall) bool {
+		return call.inCleanup && !reacts[call] && p.journal.Outcome(call.start.Entry.Path) == nil
+	})
 }
 
 // namesOnlyUndos reports whether a rerun names a failure in a cleanup, and no step or child outside one.

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,26 +58,28 @@ func TestRepair_NeedsAnOverrideAfterAPossibleUndo(t *testing.T) {
 		// want has the calls that the rejection names.
 		want string
 	}{
-		"a plain continue":          {registry.Continuation{}, "refund", saga, "[refund]"},
-		"a restart":                 {registry.Continuation{Restart: true}, "refund", saga, "accepted"},
-		"the failed step":           {rerunOf("ship"), "refund", saga, "[refund]"},
-		"the step and its undo":     {rerunOf("ship undo"), "undo", paid + shipFailed + undoFailed, "[undo]"},
-		"a caught failure":          {rerunOf("ship"), "pay", "failure mail; turns mail; " + paid + "failure ship; turns ship; " + refunded, "[refund]"},
-		"the last call":             {rerunOf("refund"), "refund", paid + shipFailed + "failure refund; turns refund", "accepted"},
-		"a call without a verdict":  {rerunOf("ship"), "", paid + "failure ship; turns ship", "[]"},
-		"a call that ended later":   {rerunOf("b"), "refund", saga + "; fired work.timeout/t; turns work.timeout/t; interrupted b 4", "[]"},
-		"a timer that has fired":    {rerunOf("a t"), "", "timer t; !failure a; turns a; fired t; turns t; " + refunded, "[refund]"},
-		"a parallel call":           {rerunOf("ship"), "", shipFailed + "result mail; turns mail", "accepted"},
-		"another item":              {rerunOf("m/0/ship"), "m/1/refund", item0 + "!failure m/1/ship; turns m/1/ship; result m/1/refund cleanup; turns m/1/refund", "accepted"},
-		"another item's own error":  {rerunOf("m/0/ship"), "", item0 + "result m/1/refund cleanup; turns m/1/refund", "[m/1/refund]"},
-		"a step after the map":      {rerunOf("m/*"), "refund", item0 + refunded, "[refund]"},
-		"from the failed step":      {from("ship"), "refund", saga, "[refund]"},
-		"from the undo":             {from("refund"), "refund", saga, "[refund]"},
-		"from the first step":       {from("pay"), "refund", saga, "accepted"},
-		"from after a signal":       {from("ship"), "refund", "listen s; signal s; received s; turns s; " + shipFailed + refunded, "[refund]"},
-		"from before a cleanup":     {from("check"), "", ownError, "[refund]"},
-		"from without a later call": {from("label"), "", paid + "result label; turns label; !failure ship; turns ship", "accepted"},
-		"from an item":              {from("m/0"), "x", paid + item0 + "result m/1/ship; turns m/1/ship", "accepted"},
+		"a plain continue":                    {registry.Continuation{}, "refund", saga, "[refund]"},
+		"a restart":                           {registry.Continuation{Restart: true}, "refund", saga, "accepted"},
+		"the failed step":                     {rerunOf("ship"), "refund", saga, "[refund]"},
+		"the step and its undo":               {rerunOf("ship undo"), "undo", paid + shipFailed + undoFailed, "[undo]"},
+		"a caught failure":                    {rerunOf("ship"), "pay", "failure mail; turns mail; " + paid + "failure ship; turns ship; " + refunded, "[refund]"},
+		"the last call":                       {rerunOf("refund"), "refund", paid + shipFailed + "failure refund; turns refund", "accepted"},
+		"a call without a verdict":            {rerunOf("ship"), "", paid + "failure ship; turns ship", "[]"},
+		"a call that ended later":             {rerunOf("b"), "refund", saga + "; fired work.timeout/t; turns work.timeout/t; interrupted b 4", "[]"},
+		"a timer that has fired":              {rerunOf("a t"), "", "timer t; !failure a; turns a; fired t; turns t; " + refunded, "[refund]"},
+		"a parallel call":                     {rerunOf("ship"), "", shipFailed + "result mail; turns mail", "accepted"},
+		"another item":                        {rerunOf("m/0/ship"), "m/1/refund", item0 + "!failure m/1/ship; turns m/1/ship; result m/1/refund cleanup; turns m/1/refund", "accepted"},
+		"another item's own error":            {rerunOf("m/0/ship"), "", item0 + "result m/1/refund cleanup; turns m/1/refund", "[m/1/refund]"},
+		"an own error after a caught failure": {rerunOf("m/0/ship"), "", "failure n/0/card; turns n/0/card; " + item0 + "result m/1/refund cleanup; turns m/1/refund", "[m/1/refund]"},
+		"an own error in a canceled job":      {rerunOf("m/0/ship"), "m/1/refund", item0 + "!canceled work.cancel/2; turns work.cancel/2; result m/1/refund cleanup; turns m/1/refund", "[m/1/refund]"},
+		"a step after the map":                {rerunOf("m/*"), "refund", item0 + refunded, "[refund]"},
+		"from the failed step":                {from("ship"), "refund", saga, "[refund]"},
+		"from the undo":                       {from("refund"), "refund", saga, "[refund]"},
+		"from the first step":                 {from("pay"), "refund", saga, "accepted"},
+		"from after a signal":                 {from("ship"), "refund", "listen s; signal s; received s; turns s; " + shipFailed + refunded, "[refund]"},
+		"from before a cleanup":               {from("check"), "", ownError, "[refund]"},
+		"from without a later call":           {from("label"), "", paid + "result label; turns label; !failure ship; turns ship", "accepted"},
+		"from an item":                        {from("m/0"), "x", paid + item0 + "result m/1/ship; turns m/1/ship", "accepted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entries, verdict, _ := markedJournal(c.journal)
@@ -106,15 +109,15 @@ func TestRerun_WithdrawsAVerdictWithAnObstacleOnlyFromTheEnd(t *testing.T) {
 	}
 }
 
-func TestRerun_UndoReopensNothingElse(t *testing.T) {
+func TestRerun_UndoReopensNoOtherCall(t *testing.T) {
 	for journal, want := range map[string]string{
 		shipFailed + undoFailed + "; !interrupted hotel 2":                         "hotel",
-		shipFailed + undoFailed + "; !canceled work.cancel/3; turns work.cancel/3": "work.cancel/3",
-		shipFailed + undoFailed + "; !fired work.timeout/t; turns work.timeout/t":  "work.timeout/t",
+		shipFailed + undoFailed + "; !canceled work.cancel/3; turns work.cancel/3": "",
+		shipFailed + undoFailed + "; !fired work.timeout/t; turns work.timeout/t":  "",
 	} {
 		entries, verdict, _ := markedJournal(journal)
-		got := planOf(t, endedWorkflow("undo", verdict...), rerunOf("undo"), entries...).RerunProblem
-		if got == nil || got.Reopened != want {
+		got := cmp.Or(planOf(t, endedWorkflow("undo", verdict...), rerunOf("undo"), entries...).RerunProblem, new(RerunProblem))
+		if *got != (RerunProblem{Reopened: want}) {
 			t.Errorf("%s: got %+v, want %s", journal, got, want)
 		}
 	}
@@ -125,16 +128,18 @@ func TestContinue_InheritsUndoOnlyUntilTheWorkflowHasEnded(t *testing.T) {
 	for name, c := range map[string]struct {
 		how     registry.Continuation
 		verdict []uint64
+		kept    uint64
 		want    bool
 	}{
-		"a plain continue": {want: true},
-		"a pending undo":   {how: rerunOf("refund"), want: true},
-		"an override":      {how: registry.Continuation{Force: true}},
-		"a restart":        {how: registry.Continuation{Restart: true}},
-		"a verdict":        {verdict: []uint64{4}},
+		"a plain continue":             {want: true},
+		"a pending undo":               {how: rerunOf("refund"), want: true},
+		"an override":                  {how: registry.Continuation{Force: true}},
+		"a restart":                    {how: registry.Continuation{Restart: true}},
+		"a verdict":                    {verdict: []uint64{4}},
+		"a verdict before a kept undo": {verdict: []uint64{4}, kept: 3, want: true},
 	} {
 		job := endedWorkflow("", c.verdict...)
-		job.PastLives = []registry.PastLife{{KeptEvents: 3, UndoOnly: true}}
+		job.PastLives = []registry.PastLife{{KeptEvents: c.kept, UndoOnly: true}}
 		if got := planOf(t, job, c.how, entries...).UndoOnly; got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}

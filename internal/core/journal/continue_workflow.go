@@ -134,6 +134,7 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 		}
 	case from == "":
 		p.discardIf(v.discards)
+		p.UndoOnly = !how.Force && !v.exists() && p.undoesOwnError()
 		if unsafe = p.checkPending(); v.Obstacle != "" {
 			unsafe = &Unsafe{Later: []string{v.Obstacle.String()}, Handled: namesOf(p.calls(), (*plannedCall).staysFailed)}
 		} else if v.Truncated {
@@ -151,8 +152,10 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 		unsafe.Undos = p.failedUndos()
 		p.Unsafe = unsafe
 	}
-	// Without a verdict, the generation that was to finish an undo has not reached the end of its cleanup.
-	if p.previous.UndoOnly && !v.exists() && !Overrides(how) && p.KeepsResults() {
+	// The generation that was to finish an undo has not reached its end if it has no verdict, or has
+	// not got all the outcomes that it began with. No rehearsal has then seen the other undos.
+	wasCutShort := !v.exists() || slices.ContainsFunc(p.pendingOutcomes(), func(event *plannedEvent) bool { return event.inherited })
+	if p.previous.UndoOnly && wasCutShort && !Overrides(how) && p.KeepsResults() {
 		p.UndoOnly = true
 	}
 	p.discardLastCalls()

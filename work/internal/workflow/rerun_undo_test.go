@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +125,17 @@ func TestRerun_FailedUndo(t *testing.T) {
 		x.fails("down")
 		x.hasRun("refund undo")
 		x.hasNewKeys("")
+	})
+	inBubble(t, "still_retrying_after_a_bug", func(x *fixture) {
+		undo := step("undo", failsFirst("undo", work.Retry(time.Hour, io.EOF)))
+		x.start(saga(sequence(bug(errPartial), ship), undo))
+		x.awaitSuspension()
+		x.forceCancel()
+		x.repaired.Store(true)
+		x.takeRuns()
+		x.must(x.continueJob(registry.Continuation{}))
+		x.fails("only finishes an undo")
+		x.hasRun("")
 	})
 	inBubble(t, "bulk_skips_a_finished_undo", func(x *fixture) {
 		x.failUndo(saga(ship, step("undo", works)))
