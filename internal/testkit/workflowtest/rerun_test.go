@@ -40,7 +40,7 @@ var reopenedCall = regexp.MustCompile(`(?:would reopen|overdue timers:) "([^"]+)
 // rerun follows the advice of each rejection, and reports whether the registry has accepted a rerun.
 func (r *trial) rerun(ctx context.Context) bool {
 	how := registry.Continuation{Rerun: &registry.Rerun{Names: r.namesToRerun()}}
-	for len(how.Rerun.Names) > 0 {
+	for slices.ContainsFunc(how.Rerun.Names, r.isOutsideCleanup) { // otherwise the job would stop after its cleanup
 		_, err := r.registry.ContinueProcess(ctx, jobID, how)
 		if err == nil {
 			r.jobReruns(how)
@@ -62,6 +62,10 @@ func (r *trial) rerun(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+func (o *oracle) isOutsideCleanup(path string) bool {
+	return !slices.ContainsFunc(o.parsed.Entries(), func(e *journal.Entry) bool { return e.Path.String() == path && e.Cleanup })
 }
 
 func needsForce(err error) bool {
