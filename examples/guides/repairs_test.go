@@ -59,7 +59,7 @@ func TestRepairs_SecondMap(t *testing.T) {
 		}
 		unreadable = ""
 		rerun := &registry.Rerun{Names: []string{"files/*/read"}}
-		must(c.(registry.Lives).ContinueProcess(ctx, id, registry.Continuation{Rerun: rerun}))
+		must(c.(registry.Lives).ContinueProcess(ctx, id, registry.Continuation{Rerun: rerun, Force: true}))
 		must(work.Await[any](ctx, c, id))
 	})
 	slices.Sort(published)

@@ -46,7 +46,7 @@ async def test_a_repair_publishes_each_text_once() -> None:
     with pytest.raises(JobFailedError):
         await app.result(job)
     unreadable.remove("b.pdf")
-    await app.continue_job(job, rerun=["files/*/read"])
+    await app.continue_job(job, rerun=["files/*/read"], force=True)
     await app.result(job)
     assert sorted(published) == [f"text of {file}" for file in files]
 

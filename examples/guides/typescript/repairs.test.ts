@@ -39,7 +39,7 @@ test("a repair publishes each text once", async () => {
   const job = await importFiles.submit(["a.pdf", "b.pdf", "c.pdf"]);
   await assert.rejects(importFiles.result(job.id), JobFailedError);
   unreadable.clear();
-  await app.continueJob(job.id, { rerun: ["files/*/read"] });
+  await app.continueJob(job.id, { rerun: ["files/*/read"], force: true });
   await importFiles.result(job.id);
   assert.deepEqual(published.sort(), ["text of a.pdf", "text of b.pdf", "text of c.pdf"]);
 });

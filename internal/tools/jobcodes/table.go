@@ -27,7 +27,7 @@ var groups = []group{{
 	codes: []code{{
 		name: "handler_failed", goName: "Handler",
 		cause:  "the handler or a step failed with an error that has no code",
-		remedy: "Read its message and traceback in `holdfast job get`. It is [retried](../guides/retries-and-timeouts.md) while it has attempts left. No retry repeats a failed step that a workflow has caught: that needs [`--rerun`](../guides/failed-jobs.md#workflows)",
+		remedy: "Read its message and traceback in `holdfast job get`. It is [retried](../guides/retries-and-timeouts.md) while it has attempts left. No retry repeats a failed step that a workflow has caught: that needs [`--rerun`](../guides/repairing-workflows.md#rerun-a-failure-that-the-workflow-caught)",
 	}, {
 		name: "panic", only: "Go",
 		cause:  "the handler or a step panicked, or called runtime.Goexit",
@@ -212,7 +212,7 @@ var groups = []group{{
 	}, {
 		name:   "cleanup_failed",
 		cause:  "the cleanup of a canceled job, or a cleanup block of a workflow, failed or was cut short",
-		remedy: "In a workflow, [finish the failed undo](../guides/failed-jobs.md#a-failed-undo). Otherwise, check what the job has left behind, and undo that by hand",
+		remedy: "In a workflow, [finish the failed undo](../guides/repairing-workflows.md#finish-a-failed-undo). Otherwise, check what the job has left behind, and undo that by hand",
 	}, {
 		name:   "replay_timeout",
 		cause:  "the replay of a lenient or canceled job stopped waiting for a recorded call or a native timer, and proceeded",
