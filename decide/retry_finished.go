@@ -12,9 +12,7 @@ import (
 // checkNothingFinished rejects a copy if the job, or an earlier copy of it, has done work that the new
 // copy would repeat under other idempotency keys. Spec A32.
 func (p *plan) checkNothingFinished(source *fsm.Life) error {
-	var members []*fsm.Life
-	p.read(func(v fsm.View) { members = v.FamilyWithCalls(originalID(source), source.Identity.Kind) })
-	for _, member := range members {
+	for _, member := range p.familyWithCalls(source) {
 		if work := p.finishedWork(member); work != "" {
 			text := fmt.Sprintf("a copy would repeat %s of `%s` with new idempotency keys, so a payment, for example, could be made twice. "+
 				"To resume that job and keep its results, use `job continue %s`. Only if all of its work may run again, use --again",
@@ -23,6 +21,30 @@ func (p *plan) checkNothingFinished(source *fsm.Life) error {
 		}
 	}
 	return nil
+}
+
+// checkNewerCopies rejects a continue if the work has since progressed in a copy or in the original. The
+// job has none of those results, so it would repeat those steps under its own idempotency keys.
+func (p *plan) checkNewerCopies(life *fsm.Life) *lifeRefusal {
+	if p.how.Restart || journal.Overrides(p.how) {
+		return nil
+	}
+	for _, member := range p.familyWithCalls(life) {
+		if member.Life <= life.Life {
+			continue
+		}
+		if work := p.finishedWork(member); work != "" {
+			advice := fmt.Sprintf("could repeat %s of `%s` with other idempotency keys. Continue that job instead. "+
+				"Only if its work may run again, add --force", rules.CutText(work, maxDetailBytes), member.ID)
+			return &lifeRefusal{reason: refusedRetried, other: member.ID, forcible: true, advice: advice}
+		}
+	}
+	return nil
+}
+
+func (p *plan) familyWithCalls(job *fsm.Life) (members []*fsm.Life) {
+	p.read(func(v fsm.View) { members = v.FamilyWithCalls(originalID(job), job.Identity.Kind) })
+	return members
 }
 
 // finishedWork describes the first call of a job that has succeeded or may yet succeed, or is empty. It

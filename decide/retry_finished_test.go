@@ -90,3 +90,16 @@ func TestRetry_FinishedStepOfAnEarlierCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestContinue_AfterACopyHasFinishedAStep(t *testing.T) {
+	f := newFamily(t)
+	f.add("order", "order", "", nil)
+	f.fail("order")
+	f.must(f.retry("order", false))
+	f.pay("order-retry-1", "pay")
+	f.fail("order-retry-1")
+	f.wantContinue("order", "", "could repeat the finished step \"pay\" of `order-retry-1`")
+	f.must(f.PreviewContinue(t.Context(), "order", registry.Continuation{Force: true}))
+	f.must(f.PreviewContinue(t.Context(), "order", registry.Continuation{Restart: true}))
+	f.wantContinue("order-retry-1", "", "")
+}
