@@ -35,12 +35,12 @@ func TestContinue_WhileATwinDoesTheWork(t *testing.T) {
 			f.wantContinue("order", journal.FromEnd, "`new` has taken its place")
 			f.wantContinue("order", "ship", "`new` has taken its place")
 			f.wantContinue("old", journal.FromEnd, "")
-			f.wantContinue("order", "", "")
+			f.wantContinue("order", journal.FromEnd, "")
 		},
 		"in a copy": func(f family) {
 			f.add("new-retry-1", "card", "new", nil)
 			f.succeed("new-retry-1")
-			f.wantContinue("order", "", "`new-retry-1` has taken its place")
+			f.wantContinue("order", journal.FromEnd, "`new-retry-1` has taken its place")
 		},
 		"in the older child": func(f family) {
 			f.wantContinue("old", journal.FromEnd, "")

@@ -48,6 +48,30 @@ var expectedDifferences = []difference{
 			"SimpleSpanProcessor(exporter)": "SimpleSpanProcessor({ exporter })",
 		},
 	},
+	{
+		suite:   "go/guides",
+		step:    "`job continue --force`",
+		files:   []string{"examples/guides/repairs_test.go"},
+		replace: map[string]string{`{Rerun: rerun}`: `{Rerun: rerun, Force: true}`},
+	},
+	{
+		suite:   "python/guides",
+		step:    "`job continue --force`",
+		files:   []string{"examples/guides/python/test_repairs.py"},
+		replace: map[string]string{`"files/*/read"]`: `"files/*/read"], force=True`},
+	},
+	{
+		suite:   "python/guides",
+		step:    "`job continue --force`",
+		files:   []string{"examples/guides/python/test_workflows.py"},
+		replace: map[string]string{`it, as with --rerun`: `it: .* --rerun`},
+	},
+	{
+		suite:   "typescript/guides",
+		step:    "`job continue --force`",
+		files:   []string{"examples/guides/typescript/repairs.test.ts"},
+		replace: map[string]string{`"files/*/read"]`: `"files/*/read"], force: true`},
+	},
 }
 
 // exampleSuites has shell scripts that run in a checkout of the previous release without its SDKs.

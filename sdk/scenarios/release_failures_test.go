@@ -79,9 +79,11 @@ func (f failures) repair() {
 	f.canceledSaga.finishesUndo()
 }
 
+// rerun needs Force, because other calls follow each of these failures, and the workers of 0.7.0 and
+// earlier did not record which calls are in a cleanup block.
 func (j *job) rerun(names ...string) {
 	j.t.Helper()
-	_, err := j.client.ContinueProcess(j.t.Context(), j.id, registry.Continuation{Rerun: &registry.Rerun{Names: names}})
+	_, err := j.client.ContinueProcess(j.t.Context(), j.id, registry.Continuation{Rerun: &registry.Rerun{Names: names}, Force: true})
 	check(j.t, err)
 }
 

@@ -24,7 +24,7 @@ const (
 func TestRecordTheRepairsOfARelease(t *testing.T) {
 	w := startRecording(t)
 	rerun := func(selection ...string) {
-		command := []string{w.binary, "job", "continue", "--addrs", w.cluster.Addrs()[0], "--rerun", "people/*", "--rerun", "report"}
+		command := []string{w.binary, "job", "continue", "--addrs", w.cluster.Addrs()[0], "--rerun", "people/*", "--rerun", "report", "--force"}
 		build(t, ".", slices.Concat(command, selection)...)
 	}
 

@@ -146,7 +146,7 @@ def test_a_failed_undo_is_finished(worker: Cluster, code: str) -> None:
     failure_code(job)
     assert sorted(effects) == ["flight", "hotel", "outage"]
     if code == "cancelled":
-        with pytest.raises(ClusterError, match="first finish it: .* --rerun release"):
+        with pytest.raises(ClusterError, match=r"first finish it: .* --rerun release"):
             app.sync.continue_job(job)
 
     holdfast(worker, "job", "continue", job.id, "--rerun", "release")

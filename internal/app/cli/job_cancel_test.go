@@ -56,7 +56,7 @@ func TestJobCancel_TreeReachesCausedByChildren(t *testing.T) {
 	d.sees("job cancel run --tree --output json", `{"id":"run","state":"cancelled","requests":0,"tree_finished":true}`)
 
 	d.nowMs++
-	d.must("job", "continue", "spawned", "--from", "work.end", "--output", "json") // although the copy of its parent replaces it
+	d.must("job", "continue", "spawned", "--force", "--output", "json") // although the copy of its parent replaces it
 	d.sees("job cancel run --wait --timeout 1m", "sent 1 cancel request;")
 	d.shows(t, "job cancel --kind tool --tree", `do not apply to bulk operations`)
 }

@@ -39,16 +39,18 @@ func TestJobContinue_Rerun(t *testing.T) {
 	d.sees("job get p", "recorded failures pay1, mail", "job cancel --force --wait p", "job continue --rerun NAME p")
 	for _, step := range [][2]string{
 		{"job cancel --force --wait p", `p is canceled`},
-		{"job continue p --dry-run", `discards nothing keeps 3 calls, and 2 failures: pay1, mail .* Nothing is discarded.*--rerun`},
+		{"job continue p --dry-run", `discards nothing keeps 3 calls, and 2 failures: pay1, mail .* note: Nothing is discarded.*--rerun`},
 		{"job restart p --dry-run", `discards 5 calls \(2 failed, 3 succeeded\).* a new idempotency key`},
 		{"job continue p --rerun=", `^holdfast: .*rerun`},
 		{"job continue p --rerun *", `matches every failure`},
 		{"job continue p --rerun pya1", `has no failure that matches`},
-		{"job continue p --rerun pay* --dry-run --output json", `"discarded_names":\["pay1"\]`},
+		{"job continue p --rerun pay*", `has called .*"pay2".* job restart p.* --force`},
+		{"job continue p --rerun pay* --output json", `"field":"force"`},
+		{"job continue p --rerun pay* --force --dry-run --output json", `"discarded_names":\["pay1"\]`},
 	} {
 		d.shows(t, step[0], step[1])
 	}
-	got := d.run("job", "continue", "--rerun", "pay*", "--rerun", "sum,report", "p")
+	got := d.run("job", "continue", "--rerun", "pay*", "--rerun", "sum,report", "--force", "p")
 	const plan = "discards 2 calls (1 failed, 1 succeeded): pay1, sum,report\nkeeps 2 calls, and 1 failure: mail\nkeeps the idempotency keys\n"
 	if got.code != 0 || !strings.HasPrefix(got.stdout, "id ") || !strings.Contains(got.stderr, plan) {
 		t.Errorf("the repair: %+v", got)
@@ -61,11 +63,12 @@ func TestJobContinue_Rerun(t *testing.T) {
 func TestJobContinue_RerunInBulk(t *testing.T) {
 	d := newDesk(t)
 	for id, step := range map[string]journal.Path{"p": "pay1", "q": "mail"} {
-		d.retryingWorkflow(id, failedStep(step))
+		d.retryingWorkflow(id, failedStep(step), result("refund", "1"))
 		d.must("job", "cancel", "--force", id)
 	}
-	d.sees("job continue --status cancelled --rerun pay* --dry-run", "1 of 2 continued, 1 rejected (no_such_step)")
-	d.sees("job continue --status cancelled --rerun pay*", "bulk operation 1")
+	d.sees("job continue --status cancelled --rerun pay* --dry-run", "0 of 2 continued", "1 rejected (needs_from)")
+	d.sees("job continue --status cancelled --rerun pay* --force --dry-run", "1 of 2 continued, 1 rejected (no_such_step)")
+	d.sees("job continue --status cancelled --rerun pay* --force", "bulk operation 1")
 	d.shows(t, "bulk show 1 --wait", `^1 of 2 continued`)
 	if history := d.sees("job history p"); strings.Contains(history, "pay1") {
 		t.Errorf("the failure is still recorded:\n%s", history)

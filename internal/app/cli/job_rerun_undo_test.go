@@ -75,7 +75,7 @@ func TestJobContinue_FailedUndo(t *testing.T) {
 	d.must("job", "submit", "trip", "null", "--id", "trip-8")
 	const firstRuns = "map[hotel:1 pay:1 refund:1 ship:1 undo hotel:1]"
 	agency.ends(d, registry.StateFailed, firstRuns)
-	d.shows(t, "job continue trip-8", `first finish it, as with --rerun \W?undo hotel`)
+	d.shows(t, "job continue trip-8", `first finish it: .* --rerun \W?undo hotel`)
 
 	showsPlan := func(got outcome) {
 		t.Helper()

@@ -44,10 +44,10 @@ func TestContinue_IsRejectedAfterACleanup(t *testing.T) {
 	x.advance(`"records": [{"path": "charge", "result": 1}, {"path": "refund", "result": 1, "cleanup": true}], "cleaning_up": true`)
 	x.finish(`"failure": {}, "cleaning_up": true`)
 	_, err := a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{})
-	if err == nil || !strings.Contains(err.Error(), "--from refund to discard the cleanup") {
+	if err == nil || !strings.Contains(err.Error(), "--force --from refund") {
 		t.Errorf("the continue returned %v", err)
 	}
-	_, err = a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{From: "refund"})
+	_, err = a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{From: "refund", Force: true})
 	check(t, err)
 	a.poll().has(`{"journal": [{"path": "charge"}]}`)
 }

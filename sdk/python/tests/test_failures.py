@@ -107,7 +107,7 @@ def test_continue_exempts_only_the_items_of_a_map(app, kind, start):
         with pytest.raises(JobFailedError, match="down"):
             app.sync.result(f"{kind}-{mapped}", timeout=20)
     down = False
-    with pytest.raises(ClusterError, match="may have taken effect"):
+    with pytest.raises(ClusterError, match="may have undone"):
         app.sync.continue_job(f"{kind}-False")
     assert app.sync.result(app.sync.continue_job(f"{kind}-True"), timeout=20) == [None, None]
 

@@ -54,9 +54,8 @@ class Engine:
         return await self.outcome((await self.app.submit(self.job, prompt)).id)
 
     async def recover(self, run, *, after=None):
-        self.holdfast(
-            "continue", run.id, "--from", "work.end" if after is None else run.units[after]
-        )
+        start = [] if after is None else ["--from", run.units[after]]
+        self.holdfast("continue", run.id, "--force", *start)
         return await self.outcome(run.id)
 
     async def outcome(self, job_id):

@@ -138,7 +138,7 @@ def refunded(app, kind, start, service):
 
 
 def test_an_obstacle_is_named(app, refunded):
-    with pytest.raises(ClusterError, match=r'"refund".*use restart.*work\.end.*--from ship'):
+    with pytest.raises(ClusterError, match=r'"refund".*job restart.*--force'):
         app.sync.continue_job(refunded)
 
 
@@ -151,14 +151,18 @@ def test_an_obstacle_is_named(app, refunded):
     ],
 )
 def test_from_a_step(app, service, refunded, point, again):
-    assert continued(app, refunded, from_step=point) == "ship"
+    force = point != "reserve"  # the refund may have undone a step that is kept
+    if force:
+        with pytest.raises(ClusterError, match='"refund"'):
+            app.sync.continue_job(refunded, from_step=point)
+    assert continued(app, refunded, from_step=point, force=force) == "ship"
     assert service.with_new_keys == again
     assert sum(service.runs.values()) == 4 + len(again)
 
 
-@pytest.mark.parametrize("repair", ["restart", "retry"])
-def test_starting_over(app, service, refunded, repair):
-    job = getattr(app.sync, repair)(refunded)
+@pytest.mark.parametrize(("repair", "how"), [("restart", {}), ("retry", {"again": True})])
+def test_starting_over(app, service, refunded, repair, how):
+    job = getattr(app.sync, repair)(refunded, **how)
     assert app.sync.result(job, timeout=10) == "ship"
     assert service.with_new_keys == {"reserve", "charge", "ship"}
 

@@ -64,6 +64,10 @@ class Shop:
     def rerun(self, *names, **how):
         self._app.sync.continue_job(self.job, rerun=names or None, **how)
 
+    def force(self, *names, **how):
+        """Reruns failures that other calls have followed."""
+        self.rerun(*names, force=True, **how)
+
     def command(self, line):
         cli(*shlex.split(line), self.job.id, "--addrs", self._cluster.addrs[0])
 
@@ -144,6 +148,7 @@ def loop(shop):
 def test_only_the_named_failures_run_again(loop):
     rejections = {
         (): "--rerun.*pay 1",
+        ("pay *",): 'has called "pay 2"',
         ("pya 1",): "has no failure that matches",
         ("pay 4",): "has already acted on",
         ("pay *", "pay 0"): "has already acted on",
@@ -152,16 +157,16 @@ def test_only_the_named_failures_run_again(loop):
     for names, problem in rejections.items():
         with pytest.raises(ClusterError, match=problem):
             loop.rerun(*names)
-    loop.rerun("pay *")
+    loop.force("pay *")
     assert loop.finish() == ["pay 1", "pay 3"]
     assert not loop.with_new_keys
 
 
 @pytest.mark.parametrize(("first", "second"), [("pay 1", "pay 3"), ("pay 3", "pay 1")])
 def test_failures_can_be_repaired_one_by_one(loop, first, second):
-    loop.rerun(first)
+    loop.force(first)
     assert loop.fail() == [first]
-    loop.rerun(second)
+    loop.force(second)
     assert loop.finish() == [first, second]
     assert not loop.with_new_keys
 
@@ -184,13 +189,13 @@ def report(shop):
 
 
 def test_a_named_report_runs_again_with_its_old_key(report):
-    report.rerun("pay *", "report 1/1")
+    report.force("pay *", "report 1/1")
     assert report.finish() == ["pay 1", "pay 3", "report 1/1"]
     assert not report.with_new_keys
 
 
 def test_a_kept_report_stalls_with_advice_that_pays_nobody_twice(report):
-    report.rerun("pay *")
+    report.force("pay *")
     message = report.stall()
     assert re.search("if the step is safe to repeat.*items of its loop have moved", message)
     for command in commands_in(message)[:2]:
@@ -199,7 +204,7 @@ def test_a_kept_report_stalls_with_advice_that_pays_nobody_twice(report):
     assert not report.with_new_keys
 
 
-@pytest.mark.parametrize("how", [{"rerun": ["pay *"]}, {"from_step": "work.end"}])
+@pytest.mark.parametrize("how", [{"rerun": ["pay *"]}, {}])
 def test_a_kept_report_can_get_a_new_key(app, shop, how):
     async def payroll(run):
         steps = [shop.step(run, f"pay {each}", fails=each in UNLUCKY) for each in PEOPLE]
@@ -209,7 +214,7 @@ def test_a_kept_report_can_get_a_new_key(app, shop, how):
             raise errors[0]
 
     shop.start(payroll)
-    app.sync.continue_job(shop.job, **how)
+    app.sync.continue_job(shop.job, force=True, **how)
     shop.stall()
     shop.command("job cancel --force")
     shop.command("job continue --from report")
@@ -232,7 +237,7 @@ def test_a_kept_child_stalls_with_advice_that_spawns_it_again(app, kind, shop, j
         conclude(*paid)
 
     shop.start(payroll)
-    shop.rerun("pay *")
+    shop.force("pay *")
     for command in commands_in(shop.stall())[:2]:
         shop.command(command)
     assert shop.finish() == ["pay 1", "pay 3", "report"]
@@ -243,7 +248,7 @@ def test_a_lenient_job_accepts_kept_steps_that_took_the_time(shop):
         conclude(*[await shop.pay(run, person, run.now()) for person in PEOPLE])
 
     shop.start(payroll)
-    shop.rerun("pay *")
+    shop.force("pay *")
     assert "job release --lenient" in commands_in(shop.stall())
     shop.command("job release --lenient")
     assert shop.finish() == ["pay 1", "pay 3"]
@@ -270,7 +275,7 @@ def test_a_map_whose_items_have_moved_stalls_until_their_order_is_restored(
         conclude(*paid)
 
     shop.start(payroll)
-    shop.rerun("pay *")
+    shop.force("pay *")
     if version == 2:
         shop.raise_version(payroll).job(kind + "-child")(lambda run, person: send(person))
     assert "restores their order" in shop.stall()
@@ -289,7 +294,7 @@ def test_a_new_version_may_pass_old_arguments_to_another_call_of_a_map(shop):
 
     shop.start(order)
     shop.raise_version(order)
-    shop.rerun("reserve")
+    shop.force("reserve")
     assert shop.finish() == ["reserve", "text", "mail"]
 
 
@@ -303,7 +308,7 @@ def test_a_question_with_another_payload_stalls_with_advice_that_asks_again(app,
         conclude(*paid)
 
     shop.start(payroll)
-    shop.rerun("pay *")
+    shop.force("pay *")
     cancel, resume = commands_in(shop.stall("step_changed"))
     shop.command(cancel)
     shop.command(resume)
@@ -318,7 +323,7 @@ def test_a_rerun_of_the_first_step_keeps_the_start_time(shop):
         conclude(paid)
 
     shop.start(order)
-    shop.rerun("pay *")
+    shop.force("pay *")
     assert [name.split()[0] for name in shop.finish()] == ["pay"]
     assert not shop.with_new_keys
 
@@ -376,7 +381,7 @@ def test_a_rerun_of_the_first_item_keeps_the_order_of_a_map(shop):
         conclude(all(await run.map("people", [1, 2], pay, limit=1)))
 
     shop.start(batch)
-    shop.rerun("people/*")
+    shop.force("people/*")
     assert shop.finish() == ["pay 1"]
 
 
@@ -390,7 +395,7 @@ def test_a_race_with_a_denied_step_keeps_its_winner(shop):
         conclude(reserved)
 
     shop.start(order, signals=[1], budget={"tokens": 1})
-    shop.rerun("reserve")
+    shop.force("reserve")
     assert shop.finish() == ["reserve"]
 
 
@@ -403,7 +408,7 @@ def test_a_failure_with_a_fallback_stays_on_either_side_of_the_cut(shop, name):
         conclude(reserved, await succeeds(shop.step(run, "ship", fails=name == "ship")))
 
     shop.start(order)
-    shop.rerun(name)
+    shop.force(name)
     assert shop.finish() == [name]
 
 
@@ -415,12 +420,12 @@ def test_a_kept_failure_with_other_arguments_is_not_advised_to_run_again(shop):
         conclude(reserved)
 
     shop.start(order)
-    shop.rerun("reserve")
+    shop.force("reserve")
     shop.command(commands_in(shop.stall())[0])
     assert shop.finish() == ["reserve"]
 
 
-def test_a_call_that_was_given_up_is_reopened_only_by_its_name(shop):
+def test_a_call_that_was_given_up_is_reopened_only_with_force(shop):
     async def order(run):
         reserved = await succeeds(shop.step(run, "reserve", fails=True))
         try:
@@ -431,13 +436,13 @@ def test_a_call_that_was_given_up_is_reopened_only_by_its_name(shop):
         conclude(reserved)
 
     shop.start(order)
-    with pytest.raises(ClusterError, match='would reopen "card"'):
+    with pytest.raises(ClusterError, match='"invoice"'):
         shop.rerun("reserve")
-    shop.rerun("reserve", "card")
+    shop.force("reserve", "card")
     assert shop.finish() == ["reserve", "card"]
 
 
-def test_the_plan_warns_of_an_undo(without_outbox, shop):
+def test_a_failure_that_an_undo_has_followed_needs_force(shop):
     async def order(run):
         await shop.step(run, "charge")
         if not await succeeds(shop.step(run, "ship", fails=True)):
@@ -445,9 +450,9 @@ def test_the_plan_warns_of_an_undo(without_outbox, shop):
             raise PermanentError("not_shipped")
 
     shop.start(order)
-    flags = "--rerun=ship", "--dry-run", "--output=json", "--addrs", without_outbox.addrs[0]
-    assert re.search("undone the failed call.*refund", cli("job", "continue", shop.job.id, *flags))
-    shop.rerun("ship")
+    with pytest.raises(ClusterError, match=r'"refund".*job restart.*--force'):
+        shop.rerun("ship")
+    shop.force("ship")
     assert shop.finish() == ["ship"]
 
 
@@ -460,7 +465,7 @@ def test_waits_keep_their_signals(shop):
         conclude(*paid)
 
     shop.start(payroll, signals=reversed(PEOPLE))
-    shop.rerun("round */pay *")
+    shop.force("round */pay *")
     assert shop.finish() == ["pay 3", "pay 1"]
 
 
@@ -473,7 +478,7 @@ def test_a_race_after_the_cut_keeps_its_winner(app, shop):
         conclude(reserved)
 
     shop.start(order)
-    shop.rerun("reserve")
+    shop.force("reserve")
     app.sync.signal(shop.job, "go", 1)
     assert shop.finish() == ["reserve"]
 
@@ -484,8 +489,8 @@ def test_at_most_once_steps_need_include_once(shop):
 
     shop.start(payroll)
     with pytest.raises(ClusterError, match="--include-once"):
-        shop.rerun("pay *")
-    shop.rerun("pay *", include_once=True)
+        shop.force("pay *")
+    shop.force("pay *", include_once=True)
     assert shop.finish() == ["pay 1", "pay 3"]
 
 
@@ -498,9 +503,9 @@ def test_a_named_sql_step_returns_its_stored_result(cluster, kind, db):
         conclude(*paid, booked == 3)
 
     shop.start(payroll)
-    with pytest.raises(ClusterError, match="would commit again"):
+    with pytest.raises(ClusterError, match="--force"):
         shop.rerun("pay *", "book")
-    shop.rerun("pay *", "book", include_once=True)
+    shop.force("pay *", "book")
     shop.finish()
     assert db.booked() == [3]
 
@@ -515,7 +520,7 @@ def test_named_children_resume(app, kind, shop):
         conclude(*[await succeeds(run.spawn(f"child {each}", child, each)) for each in PEOPLE])
 
     shop.start(payroll)
-    shop.rerun("child *")
+    shop.force("child *")
     assert sorted(shop.finish()) == ["pay 1", "pay 3"]
     assert not shop.with_new_keys
 
@@ -533,7 +538,7 @@ def test_a_failure_that_became_the_workflows_own_error(shop, retrying):
     else:
         shop.rerun()
         assert shop.fail() == []
-    shop.rerun("ship")
+    shop.force("ship")
     assert shop.finish() == ["ship"]
     assert not shop.with_new_keys
 

@@ -91,7 +91,7 @@ def saga(cluster: Cluster, kind: str) -> Saga:
 @pytest.mark.parametrize("cause", CAUSES)
 def test_a_caught_undo_runs_alone(saga: Saga, cause: str) -> None:
     assert saga.fail(cause, lambda run: saga.refund_after(run, saga.undo(run))) == ENDS[cause]
-    with pytest.raises(ClusterError, match="first finish it, as with --rerun undo,"):
+    with pytest.raises(ClusterError, match=r"first finish it: .* --rerun undo`"):
         saga.app.sync.continue_job(saga.job)
     assert saga.rerun("undo") == (ENDS[cause], ["undo"])
 

@@ -314,7 +314,7 @@ test("a resumed workflow cleans up after a cancellation, and can be continued", 
   const kept = job.runs[1]?.deref();
   await h.cancel(job.id);
   assert.ok(kept && undoneIn === kept);
-  await job.after(() => h.cli("continue", job.id, "--from=turn 0"));
+  await job.after(() => h.cli("continue", job.id, "--from=turn 0", "--force"));
   assert.deepEqual(await job.end(), []);
 });
 

@@ -11,7 +11,7 @@ const { app, service } = h;
 const asking = { schema: z.string(), withinMs: dayMs };
 
 /** Repairs the service, continues the job, and returns its result. */
-async function continued(id: string, options?: { fromStep?: string; includeOnce?: boolean }): Promise<unknown> {
+async function continued(id: string, options?: Parameters<typeof app.continueJob>[1]): Promise<unknown> {
   service.repair();
   await app.continueJob(id, options);
   return app.result(id);
@@ -77,17 +77,19 @@ async function refunded(): Promise<string> {
   return id;
 }
 
-test("an obstacle is named, and a continue from a step gets past it", async () => {
+test("an obstacle is named, and a forced continue from a step gets past it", async () => {
   const id = await refunded();
-  await assert.rejects(app.continueJob(id), /"refund".*use restart.*work\.end.*--from ship/);
-  assert.equal(await continued(id, { fromStep: "charge" }), "ship");
+  await assert.rejects(app.continueJob(id), /"refund".*job restart.*--force/);
+  await assert.rejects(app.continueJob(id, { fromStep: "charge" }), /"refund"/);
+  assert.equal(await continued(id, { fromStep: "charge", force: true }), "ship");
   assert.deepEqual(service.repeated, ["charge", "ship"]);
   assert.deepEqual(service.withNewKeys, ["charge", "ship"]);
 });
 
 for (const repair of ["restart", "retry"] as const) {
   test(`${repair} starts over`, async () => {
-    const { id } = await app[repair](await refunded());
+    const failed = await refunded();
+    const { id } = await (repair === "retry" ? app.retry(failed, { again: true }) : app.restart(failed));
     assert.equal(await app.result(id), "ship");
     assert.deepEqual(service.withNewKeys, ["reserve", "charge", "ship"]);
   });

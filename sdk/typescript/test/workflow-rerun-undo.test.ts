@@ -63,7 +63,7 @@ for (const cause of Object.keys(ends) as Cause[]) {
   test(`after a ${cause}, a caught undo runs alone`, async () => {
     const id = await failed(cause, ["undo"], caughtUndo);
     assert.equal(await endOf(id), ends[cause]);
-    await assert.rejects(app.continueJob(id), /first finish it, as with --rerun undo,/);
+    await assert.rejects(app.continueJob(id), /first finish it: .* --rerun undo`/);
     await finishes(id, ["undo"]);
   });
 

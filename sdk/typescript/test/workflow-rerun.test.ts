@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Holdfast, type StepOptions, type SubmitOptions, type WorkflowRun } from "holdfast-sdk";
-import { call, eventually } from "./helpers.js";
+import { eventually } from "./helpers.js";
 import { dayMs, decline, Harness, type Program, silent } from "./workflow-helpers.js";
 
 const h = new Harness();
@@ -56,6 +56,11 @@ function rerun(id: string, ...names: string[]): Promise<unknown> {
   return app.continueJob(id, { rerun: names });
 }
 
+/** Reruns failures that other calls have followed. */
+function force(id: string, ...names: string[]): Promise<unknown> {
+  return app.continueJob(id, { rerun: names, force: true });
+}
+
 /** Asserts that the job completes, that only these steps have run since the outage, and that no key has changed. */
 async function completesWith(id: string, effects: string[]): Promise<void> {
   await app.result(id);
@@ -89,20 +94,21 @@ test("a pattern reruns only the failures, and a wrong name changes nothing", asy
   await assert.rejects(rerun(id, "pay *", "pya 1"), /has no failure that matches "pya 1"/);
   await assert.rejects(rerun(id, "pay *", "pay 0"), /has already acted on the outcome of "pay 0"/);
   await assert.rejects(rerun(id, "pay 4"), /has already acted on the outcome of "pay 4"/);
+  await assert.rejects(rerun(id, "pay *"), { field: "force", message: /has called "pay 2"/ });
   await assert.rejects(rerun(id, "*"), /matches every failure/);
   await assert.rejects(app.continueJob(id, { rerun: unpaid, fromStep: "pay 0" }), { code: "InvalidArgument" });
   for (const names of [[], "pay *", new Set(unpaid)])
     await assert.rejects(app.continueJob(id, { rerun: names as never }), /rerun must be an array/);
-  await rerun(id, "pay *");
+  await force(id, "pay *");
   await completesWith(id, unpaid);
 });
 
 for (const [first = "", second = ""] of [unpaid, unpaid.toReversed()]) {
   test(`a rerun of ${first} keeps the failure of ${second}`, async () => {
     const id = await failed(unpaid, loop);
-    await rerun(id, first);
+    await force(id, first);
     await h.failure(id);
-    await rerun(id, second);
+    await force(id, second);
     await completesWith(id, [first, second]);
   });
 }
@@ -117,8 +123,8 @@ test("a plain job is rejected", async () => {
 
 test("at-most-once steps need includeOnce", async () => {
   const id = await failed(unpaid, (run) => payroll(run, () => ({ once: true })).then(conclude));
-  await assert.rejects(rerun(id, "pay *"), /--include-once/);
-  await app.continueJob(id, { rerun: ["pay *"], includeOnce: true });
+  await assert.rejects(force(id, "pay *"), /--include-once/);
+  await app.continueJob(id, { rerun: ["pay *"], force: true, includeOnce: true });
   await completesWith(id, unpaid);
 });
 
@@ -128,7 +134,7 @@ test("each wait keeps its signal", async () => {
     const payNext = async () => service.step(run, await run.waitFor<string>("go"));
     conclude(await forEveryone((index) => run.scope(`round ${index}`, payNext)));
   });
-  await rerun(id, "round */pay *");
+  await force(id, "round */pay *");
   await completesWith(id, unpaid);
 });
 
@@ -140,7 +146,7 @@ test("failed children resume after their finished steps", async () => {
   const id = await failed(unpaid, async (run) => {
     conclude(await forEveryone((person) => run.spawn(`child ${person}`, "workflow", person, child)));
   });
-  await rerun(id, "child *");
+  await force(id, "child *");
   await app.result(id);
   assert.deepEqual([service.effects.toSorted(), service.withNewKeys], [unpaid, []]);
 });
@@ -154,7 +160,7 @@ for (const named of [[], ["report"]]) {
       await service.step(run, "report");
       conclude(paid);
     });
-    await rerun(id, "pay *", ...named);
+    await force(id, "pay *", ...named);
     await completesWith(id, [...unpaid, ...named]);
   });
 }
@@ -167,7 +173,7 @@ test("a kept step with another input stops the job, and its advice repairs that"
     await service.step(run, "archive");
     conclude(paid);
   });
-  await rerun(id, "pay *");
+  await force(id, "pay *");
   assert.match(await divergence(id), /`job cancel --force` and `job continue --rerun 'today'\\''s a\/b report'`/);
   assert.match(await divergence(id), /if the step is safe to repeat.*items of its loop have moved/);
   await forceCancel(id);
@@ -182,7 +188,7 @@ test("a kept child with another input stops the job, and its advice repairs that
     await run.spawn("report", "workflow", paid, child);
     conclude(paid);
   });
-  await rerun(id, "pay *");
+  await force(id, "pay *");
   assert.match(await divergence(id), /`job cancel --force` and `job continue --from report`/);
   await forceCancel(id);
   await h.cli("continue", "--from", "report", id);
@@ -190,19 +196,20 @@ test("a kept child with another input stops the job, and its advice repairs that
   assert.deepEqual([service.effects, service.withNewKeys], [[...unpaid, "report"], ["report"]]);
 });
 
-test("a failure that has escaped needs no name", async () => {
+test("a failure that has escaped needs its name if the workflow has reacted to it", async () => {
   const id = await failed(["pay"], async (run) => {
     const payment = service.step(run, "pay");
     await service.step(run, "report", { input: await succeeds(payment) });
     await payment;
   });
-  await rerun(id, "report");
+  await assert.rejects(rerun(id, "report"), { code: "InvalidArgument" });
+  await force(id, "pay", "report");
   await completesWith(id, ["pay", "report"]);
 });
 
 test("a lenient job accepts kept steps whose input is the time", async () => {
   const id = await failed(unpaid, (run) => payroll(run, () => ({ input: run.now().getTime() })).then(conclude));
-  await rerun(id, "pay *");
+  await force(id, "pay *");
   assert.match(await divergence(id), /"pay 2" was recorded with another input.*--lenient/);
   await h.cli("release", "--lenient", id);
   await completesWith(id, unpaid);
@@ -232,7 +239,7 @@ for (const [type, version] of [
     };
     const id = await failed(unpaid, program);
     if (version === 2) t.after(await raiseVersion((run, input) => (run.id === id ? program : send)(run, input)));
-    await rerun(id, "pay *");
+    await force(id, "pay *");
     assert.match(await divergence(id), /"mails\/[12]\/mail".*restores their order/);
     order = [0, 2, 4, 1, 3];
     await h.cli("release", id);
@@ -250,7 +257,7 @@ test("a map that skips the failures keeps its indexes, even without inputs", asy
     await run.map("mails", people, mail, { limit: 1 });
     conclude(paid);
   });
-  await rerun(id, "pay *");
+  await force(id, "pay *");
   await completesWith(id, [...unpaid, "mail 1", "mail 3"]);
 });
 
@@ -264,7 +271,7 @@ test("a new version may pass an old input to another call of a map", async (t) =
   };
   const id = await failed(["reserve"], program);
   t.after(await raiseVersion(program));
-  await rerun(id, "reserve");
+  await force(id, "reserve");
   await app.result(id);
   assert.deepEqual(service.effects, ["reserve", "text", "mail"]);
 });
@@ -280,7 +287,7 @@ test("a question with another payload stops the job, and its advice asks again",
     });
     conclude(paid);
   });
-  await rerun(id, "pay *");
+  await force(id, "pay *");
   assert.match(await divergence(id, "step_changed"), /`job cancel --force` and `job continue --from 'sign off'`/);
   await forceCancel(id);
   await h.cli("continue", "--from", "sign off", id);
@@ -295,7 +302,7 @@ test("a rerun of the first step keeps the start time", async () => {
       conclude([paid]);
     }),
   );
-  await rerun(id, "*/pay");
+  await force(id, "*/pay");
   await completesWith(id, ["pay"]);
 });
 
@@ -323,7 +330,7 @@ test("a race with a denied step keeps its winner", async () => {
     conclude([reserved]);
   };
   const id = await failed(["reserve"], order, { budget: { tokens: 1 } });
-  await rerun(id, "reserve");
+  await force(id, "reserve");
   await completesWith(id, ["reserve"]);
 });
 
@@ -334,7 +341,7 @@ for (const step of ["reserve", "ship"]) {
       await cardOrInvoice(run);
       conclude([reserved, await succeeds(service.step(run, "ship"))]);
     });
-    await rerun(id, step);
+    await force(id, step);
     await completesWith(id, [step]);
   });
 }
@@ -345,13 +352,13 @@ test("a kept failure with another input is not advised to run again", async () =
     await service.step(run, "card", { input: reserved }).catch(() => service.step(run, "invoice"));
     conclude([reserved]);
   });
-  await rerun(id, "reserve");
+  await force(id, "reserve");
   assert.doesNotMatch(await divergence(id), /--rerun/);
   await h.cli("release", "--lenient", id);
   await completesWith(id, ["reserve"]);
 });
 
-test("a step that has timed out is reopened only if it is named", async () => {
+test("a step that has timed out is reopened only with force", async () => {
   let timeoutMs = 1;
   service.stalled = ["card"];
   const id = await failed(["reserve"], async (run) => {
@@ -360,8 +367,8 @@ test("a step that has timed out is reopened only if it is named", async () => {
     conclude([reserved]);
   });
   timeoutMs = dayMs;
-  await assert.rejects(rerun(id, "reserve"), /would reopen "card"/);
-  await rerun(id, "reserve", "card");
+  await assert.rejects(rerun(id, "reserve"), /"invoice"/);
+  await force(id, "reserve", "card");
   await completesWith(id, ["reserve", "card"]);
 });
 
@@ -373,18 +380,17 @@ test("a race after the cut keeps its winner", async () => {
     await h.send(run, "coupon", "too late");
     conclude([reserved]);
   });
-  await rerun(id, "reserve");
+  await force(id, "reserve");
   await completesWith(id, ["reserve"]);
 });
 
-test("the plan warns of an undo that has followed the failure", async () => {
+test("a failure that an undo has followed needs force", async () => {
   const id = await failed(["ship"], async (run) => {
     await service.step(run, "charge");
     await service.step(run, "ship").catch(() => service.step(run, "refund").then(decline));
   });
-  const preview = await call(h.node, "PreviewContinue", { process_id: id, how: { rerun: { names: ["ship"] } } });
-  assert.match(preview, /have undone the failed call.*refund/);
-  await rerun(id, "ship");
+  await assert.rejects(rerun(id, "ship"), /"refund".*job restart.*--force/);
+  await force(id, "ship");
   await completesWith(id, ["ship"]);
 });
 
@@ -399,7 +405,7 @@ test("after the last attempt, only a rerun repeats the failed step", async () =>
   const id = await failed(["ship"], shipOrThrow, { attempts: 1 });
   await app.continueJob(id);
   assert.match(await h.failure(id), /cannot ship/);
-  await rerun(id, "ship");
+  await force(id, "ship");
   await completesWith(id, ["ship"]);
 });
 
@@ -410,7 +416,7 @@ test("a workflow that is retrying has to be canceled first", async () => {
   endOutage();
   await assert.rejects(rerun(id, "ship"), { definite: true });
   await forceCancel(id);
-  await rerun(id, "ship");
+  await force(id, "ship");
   await completesWith(id, ["ship"]);
 });
 

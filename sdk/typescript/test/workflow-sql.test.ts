@@ -75,7 +75,7 @@ test("a rerun of a step that has committed returns its stored result", async () 
   });
   await h.failure(id);
   service.repair();
-  await app.continueJob(id, { rerun: ["pay", "book"] });
+  await app.continueJob(id, { rerun: ["pay", "book"], force: true });
   assert.deepEqual([await app.result(id), await booked(id)], [1, [1]]);
 });
 
