@@ -13,12 +13,15 @@ const (
 	// retry.
 	FailureCommandRejected = "command_rejected"
 	// FailureOutput means that a result, a progress value or the input for continue-as-new cannot be
-	// stored, or would not be the same in a replay.
+	// stored, would lose data, or would not be the same in a replay. Or the background processes of a
+	// shell job had to be killed.
 	FailureOutput = "output_refused"
 	// FailureInvalidResult means that the result of a step does not match its schema.
 	FailureInvalidResult = "invalid_result"
 	// FailureInvalidStep means that the handler makes a call that is invalid or cannot be replayed,
-	// such as one name twice in a scope, too many children, or a call inside a step of a workflow.
+	// such as one name twice in a scope, too many children, or a call inside a step of a workflow. Or
+	// a workflow has returned without awaiting a step or child, has sent a query outside a step, or
+	// was to finish only an undo.
 	FailureInvalidStep = "invalid_step"
 	// FailureNoFailedJob means that a job of a failure handler's kind was submitted directly, so there
 	// is no failure to handle.
@@ -50,8 +53,8 @@ const (
 	// an agent a different prompt, or had no time to wait for a native timer; or the calls or
 	// arguments of a workflow differed from those in its journal.
 	FailureReplayDiverged = "replay_diverged"
-	// FailureNotDeterministic means that the code of a workflow did I/O, started a thread or native
-	// timer, was woken from outside, or can never be woken.
+	// FailureNotDeterministic means that the code of a workflow did I/O, took a lock, started a thread
+	// or native timer, was woken from outside, or can never be woken.
 	FailureNotDeterministic = "not_deterministic"
 	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
 	FailureReplayRestarted = "replay_restarted"

@@ -12,12 +12,15 @@ const (
 	// retry.
 	FailureCommandRejected = "command_rejected"
 	// FailureOutput means that a result, a progress value or the input for continue-as-new cannot be
-	// stored, or would not be the same in a replay.
+	// stored, would lose data, or would not be the same in a replay. Or the background processes of a
+	// shell job had to be killed.
 	FailureOutput = "output_refused"
 	// FailureInvalidResult means that the result of a step does not match its schema.
 	FailureInvalidResult = "invalid_result"
 	// FailureInvalidStep means that the handler makes a call that is invalid or cannot be replayed,
-	// such as one name twice in a scope, too many children, or a call inside a step of a workflow.
+	// such as one name twice in a scope, too many children, or a call inside a step of a workflow. Or
+	// a workflow has returned without awaiting a step or child, has sent a query outside a step, or
+	// was to finish only an undo.
 	FailureInvalidStep = "invalid_step"
 	// FailureNoFailedJob means that a job of a failure handler's kind was submitted directly, so there
 	// is no failure to handle.
@@ -49,8 +52,8 @@ const (
 	// an agent a different prompt, or had no time to wait for a native timer; or the calls or
 	// arguments of a workflow differed from those in its journal.
 	FailureReplayDiverged = "replay_diverged"
-	// FailureNotDeterministic means that the code of a workflow did I/O, started a thread or native
-	// timer, was woken from outside, or can never be woken.
+	// FailureNotDeterministic means that the code of a workflow did I/O, took a lock, started a thread
+	// or native timer, was woken from outside, or can never be woken.
 	FailureNotDeterministic = "not_deterministic"
 	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
 	FailureReplayRestarted = "replay_restarted"
@@ -77,21 +80,23 @@ const (
 	// FailureRequestRefused means that a proxy or firewall kept rejecting a request while it let
 	// others through, or the lease check of a SQL step in Python was rejected.
 	FailureRequestRefused = "request_refused"
-	// WarningValueChanged means that a value loses or changes data when it is stored, or is different
-	// in each replay. Or a Python step has changed its copy of an argument.
+	// WarningValueChanged means that a value changes in a way that may be harmless, as when a time
+	// zone becomes its offset. Or after `release --lenient`, it is different in each replay.
 	WarningValueChanged = "value_changed"
-	// WarningStepDropped means that a call did not run or its failure was lost, because its function
-	// had returned or its job was canceled.
+	// WarningStepDropped means that a call did not start because its job or context was canceled, or
+	// was left behind by a job that failed anyway. Or a plain job has returned before a call had run
+	// or failed.
 	WarningStepDropped = "step_dropped"
 	// WarningStepHung means that a step keeps running although its timeout has passed, its handler has
 	// returned, or its workflow has given it up. Or a task keeps waiting after its workflow has ended.
 	WarningStepHung = "step_hung"
 	// WarningWorkflowBlocked means that the code of a workflow has run for seconds without waiting for
-	// a call. Or in Go, it has taken a lock outside a step.
+	// a call.
 	WarningWorkflowBlocked = "workflow_blocked"
 	// WarningWorkflowReplays means that one worker has replayed over 10,000 calls of a workflow.
 	WarningWorkflowReplays = "workflow_replays"
-	// WarningStaleKey means that the idempotency key of a step was read after the step had finished.
+	// WarningStaleKey means that a goroutine or task that a step had left behind has read that step's
+	// idempotency key.
 	WarningStaleKey = "stale_key"
 	// WarningCleanupFailed means that the cleanup of a canceled job, or a cleanup block of a workflow,
 	// failed or was cut short.
@@ -107,10 +112,12 @@ const (
 	WarningUnorderedStart = "unordered_start"
 	// WarningSignalUnread means that a wait has taken a signal whose value the handler never read.
 	WarningSignalUnread = "signal_unread"
-	// WarningSignalDropped means that a wait that seems to have lost a race has taken a signal.
+	// WarningSignalDropped means that a wait has taken a signal while a later wait for it was open. In
+	// a workflow, a known loser of a race fails the job instead.
 	WarningSignalDropped = "signal_dropped"
-	// WarningOpenTransaction means that a step or wait was inside a database transaction, or a step
-	// left writes uncommitted, and a rollback would not undo the step's record.
+	// WarningOpenTransaction means that a step wrote while another job had a transaction open on a
+	// shared connection. Or after `release --lenient`, a step or wait was inside a transaction, which
+	// otherwise fails the job.
 	WarningOpenTransaction = "open_transaction"
 	// WarningPauseDenied means that a limit key was not paused, because the error did not come from a
 	// step with that key.
@@ -129,9 +136,6 @@ const (
 	// WarningCallbackNotDurable means that each replay calls a function of an agent again, because
 	// that function cannot be a step.
 	WarningCallbackNotDurable = "callback_not_durable"
-	// WarningToolsetNotDurable means that each replay repeats the calls of a toolset that was added to
-	// a run of an agent.
-	WarningToolsetNotDurable = "toolset_not_durable"
 	// WarningAbortIgnored means that a tool returned after its signal was aborted, and its output was
 	// recorded.
 	WarningAbortIgnored = "abort_ignored"

@@ -38,15 +38,15 @@ var groups = []group{{
 		remedy: "The message has the end of its stderr. Correct the command and continue the job, or submit a new job with another input",
 	}, {
 		name: "output_refused", goName: "Output",
-		cause:  "a result, a progress value or the input for continue-as-new cannot be stored, or would not be the same in a replay",
-		remedy: "It is not retried. Return a smaller value, or one that [survives JSON](../spec/json-conversions.md), and continue the job",
+		cause:  "a result, a progress value or the input for continue-as-new cannot be stored, would lose data, or would not be the same in a replay. Or the background processes of a shell job had to be killed",
+		remedy: "It is not retried. Return a smaller value, or one that [survives JSON](../spec/json-conversions.md), and continue the job. A shell job must `wait` for its background processes",
 	}, {
 		name: "invalid_result", only: "TypeScript",
 		cause:  "the result of a step does not match its schema",
 		remedy: "Correct the function or the schema. The step is retried while it has attempts left",
 	}, {
 		name:   "invalid_step",
-		cause:  "the handler makes a call that is invalid or cannot be replayed, such as one name twice in a scope, too many children, or a call inside a step of a workflow",
+		cause:  "the handler makes a call that is invalid or cannot be replayed, such as one name twice in a scope, too many children, or a call inside a step of a workflow. Or a workflow has returned without awaiting a step or child, has sent a query outside a step, or was to finish only an undo",
 		remedy: "It is not retried. Change the code as the message says, and continue the job",
 	}, {
 		name:   "no_failed_job",
@@ -117,10 +117,10 @@ var groups = []group{{
 	}, {
 		name:   "replay_diverged",
 		cause:  "the replay of a strict job did not make a recorded call, gave an agent a different prompt, or had no time to wait for a native timer; or the calls or arguments of a workflow differed from those in its journal",
-		remedy: "[Raise the version and branch on it, or roll back](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded: it is lenient, it passed other arguments under another version, a Python argument has gained fields with defaults, or a struct in a Go map has changed",
+		remedy: "[Raise the version and branch on it, or roll back](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded: it is lenient, it had other arguments or items under another version, or a Python argument has gained fields with defaults",
 	}, {
 		name:   "not_deterministic",
-		cause:  "the code of a workflow did I/O, started a thread or native timer, was woken from outside, or can never be woken",
+		cause:  "the code of a workflow did I/O, took a lock, started a thread or native timer, was woken from outside, or can never be woken",
 		remedy: "The message names the line. Move that work into a step, and deploy. The job is retried with backoff, without using attempts",
 	}, {
 		name:   "replay_restarted",
@@ -163,7 +163,7 @@ var groups = []group{{
 	codes: []code{{
 		name: "incomplete_response", only: "Python, TypeScript",
 		cause:  "the response of a model was cut off, or ended in an error",
-		remedy: "The request is retried. As a warning, it means that a response had an unknown finish reason, or that a job with neither a version nor a budget [took a stream without a finish reason](../spec/agent-integrations.md)",
+		remedy: "The request is retried. As a warning, it means that a response had an unknown finish reason",
 	}, {
 		name:   "database_unavailable",
 		cause:  "the worker cannot look for the result of a SQL step",
@@ -183,15 +183,15 @@ var groups = []group{{
 	}},
 }, {
 	title:        "Warnings",
-	introduction: "A warning does not stop its job. `holdfast job get` shows its message, and its code is in the worker's log and in `holdfast job history`. The filter `--code` does not match warnings, and those of the cluster, such as that of unread signals, have no code.\n\nA [strict job](plain-jobs.md#strict-and-lenient-jobs) can fail instead of getting `value_changed`, `stale_key`, `open_transaction` or `toolset_not_durable`.",
+	introduction: "A warning does not stop its job. `holdfast job get` shows its message, and its code is in the worker's log and in `holdfast job history`. The filter `--code` does not match warnings, and those of the cluster, such as that of unread signals, have no code.",
 	areWarnings:  true,
 	codes: []code{{
 		name:   "value_changed",
-		cause:  "a value loses or changes data when it is stored, or is different in each replay. Or a Python step has changed its copy of an argument",
-		remedy: "Use a type that [survives JSON](../spec/json-conversions.md), and generate IDs and times in a step. If a step changes [an argument](../spec/workflow-execution.md#179-python), return the new value, and pass it to the next step",
+		cause:  "a value changes in a way that may be harmless, as when a time zone becomes its offset. Or after `release --lenient`, it is different in each replay",
+		remedy: "Store times in UTC, use a type that [survives JSON](../spec/json-conversions.md), and generate IDs and times in a step",
 	}, {
 		name:   "step_dropped",
-		cause:  "a call did not run or its failure was lost, because its function had returned or its job was canceled",
+		cause:  "a call did not start because its job or context was canceled, or was left behind by a job that failed anyway. Or a plain job has returned before a call had run or failed",
 		remedy: "Wait for every call before the function returns. After a cancellation, make the call in a cleanup",
 	}, {
 		name:   "step_hung",
@@ -199,15 +199,15 @@ var groups = []group{{
 		remedy: "Make the function obey its context or signal, and give the job an attempt timeout",
 	}, {
 		name:   "workflow_blocked",
-		cause:  "the code of a workflow has run for seconds without waiting for a call. Or in Go, it has taken a lock outside a step",
-		remedy: "In Python and Go, the worker's log has the stack. Move blocking calls and long computations into a step. Take a lock inside a step, or give the job a serial key",
+		cause:  "the code of a workflow has run for seconds without waiting for a call",
+		remedy: "In Python and Go, the worker's log has the stack. Move blocking calls and long computations into a step",
 	}, {
 		name:   "workflow_replays",
 		cause:  "one worker has replayed over 10,000 calls of a workflow",
 		remedy: "[Keep the workflow in memory](../guides/workflows.md#long-workflows), or continue as new",
 	}, {
 		name: "stale_key", only: "Go, Python",
-		cause:  "the idempotency key of a step was read after the step had finished",
+		cause:  "a goroutine or task that a step had left behind has read that step's idempotency key",
 		remedy: "Read the key in the step's function, and pass it on",
 	}, {
 		name:   "cleanup_failed",
@@ -231,11 +231,11 @@ var groups = []group{{
 		remedy: "Race waits with `run.select`. TypeScript reports a lost signal as `signal_dropped`",
 	}, {
 		name: "signal_dropped", only: "TypeScript",
-		cause:  "a wait that seems to have lost a race has taken a signal",
+		cause:  "a wait has taken a signal while a later wait for it was open. In a workflow, a known loser of a race fails the job instead",
 		remedy: "Race waits with `run.select`, or use `timeoutMs`. Python reports a lost signal as `signal_unread`",
 	}, {
 		name: "open_transaction", only: "Python",
-		cause:  "a step or wait was inside a database transaction, or a step left writes uncommitted, and a rollback would not undo the step's record",
+		cause:  "a step wrote while another job had a transaction open on a shared connection. Or after `release --lenient`, a step or wait was inside a transaction, which otherwise fails the job",
 		remedy: "Begin and commit the transaction inside one step, or use a [SQL step](../guides/sql-transactions.md)",
 	}, {
 		name: "pause_denied", only: "Python, TypeScript",
@@ -261,10 +261,6 @@ var groups = []group{{
 		name: "callback_not_durable", only: "Python",
 		cause:  "each replay calls a function of an agent again, because that function cannot be a step",
 		remedy: "Put its effects into a `run.step`",
-	}, {
-		name: "toolset_not_durable", only: "Python",
-		cause:  "each replay repeats the calls of a toolset that was added to a run of an agent",
-		remedy: "Pass the toolset to `Agent`",
 	}, {
 		name: "abort_ignored", only: "TypeScript",
 		cause:  "a tool returned after its signal was aborted, and its output was recorded",

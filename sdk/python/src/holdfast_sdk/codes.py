@@ -51,7 +51,6 @@ __all__ = [
     "STEP_HUNG",
     "STEP_TIMEOUT",
     "TIMEOUT",
-    "TOOLSET_NOT_DURABLE",
     "UNORDERED_START",
     "UNSUPPORTED",
     "USAGE_DROPPED",
@@ -118,5 +117,4 @@ USAGE_ROUNDED: Final = "usage_rounded"
 ANSWER_UNCHECKED: Final = "answer_unchecked"
 AGENT_CHANGED: Final = "agent_changed"
 CALLBACK_NOT_DURABLE: Final = "callback_not_durable"
-TOOLSET_NOT_DURABLE: Final = "toolset_not_durable"
 ABORT_IGNORED: Final = "abort_ignored"

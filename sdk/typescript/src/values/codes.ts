@@ -57,7 +57,6 @@ export const codes = {
   answerUnchecked: "answer_unchecked",
   agentChanged: "agent_changed",
   callbackNotDurable: "callback_not_durable",
-  toolsetNotDurable: "toolset_not_durable",
   abortIgnored: "abort_ignored",
 } as const;
 
