@@ -145,6 +145,8 @@ class Steps:
         if call.type == "step":
             message += f", and {self._fate_of(call, run) if began else 'it had not started'}"
         record = {"path": call.path, "interrupted": {"message": message, "turn": call.turn}}
+        if call.type == "step" and call.in_cleanup:
+            record["cleanup"] = True
         if began and call.runs_once:
             record["settlement"] = {"once": True}
         self._workflow.records.append(record)
