@@ -16,6 +16,8 @@ type lifeRefusal struct {
 	child, other string
 	steps        []string
 	unsafe       *journal.Unsafe
+	// otherRisks follows the text for unsafe.
+	otherRisks string
 	// advice replaces the usual text of the reason.
 	advice string
 	// keyHeld means that other holds the unique key now.
@@ -83,9 +85,9 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 	case r.reason == refusedStaleFailure:
 		why = "handles a failure of `" + r.other + "`, which has since been deleted, continued or retried. If its work is still needed, do that in a job of another kind"
 	case r.unsafe != nil && r.child != "":
-		why = "needs a repair of its own: repair it by its ID, and then repeat this call. It " + unsafeText(r.child, r.unsafe)
+		why = "needs a repair of its own: repair it by its ID, and then repeat this call. It " + unsafeText(r.child, r.unsafe) + r.otherRisks
 	case r.unsafe != nil:
-		why = unsafeText(processID, r.unsafe)
+		why = unsafeText(processID, r.unsafe) + r.otherRisks
 	case r.reason == refusedOnce && r.other != "":
 		why = fmt.Sprintf("would repeat %q, which is or contains an at-most-once step that may have taken effect. If a second run is safe, use --include-once", r.other)
 	case r.reason == refusedReplaced && r.child != "":
@@ -119,6 +121,20 @@ func unsafeText(id string, u *journal.Unsafe) string {
 		return text + "--force, and --rerun for each caught failure that should run again: " + rules.QuoteNames(u.Handled)
 	}
 	return text + "--force"
+}
+
+// otherRisks names the rejections that a possible undo hides, since force overrides them all at once.
+func (p *plan) otherRisks(j *journal.Plan) (text string) {
+	if j.RerunProblem != nil {
+		text += fmt.Sprintf(". --force would also reopen %q, which the workflow had given up", j.RerunProblem.Reopened)
+	}
+	if overdue := j.OverdueTimers(); len(overdue) > 0 {
+		text += ". --force would also let overdue timers fire at once: " + rules.QuoteNames(overdue)
+	}
+	if p.checkRerunRows(j) != nil {
+		text += ". --force would also let a SQL step among these commit again: " + rules.QuoteNames(j.RerunResults())
+	}
+	return text
 }
 
 // repeatsFrom follows the advice to use --from with a call.

@@ -66,7 +66,7 @@ func TestRerun_Rejections(t *testing.T) {
 		{"plain", rerunOf("pay"), "is not a workflow"},
 		{"flow", rerunOf("pya 2"), `Recorded failures: "pay 2"`},
 		{"flow", rerunOf("pay 1"), "needs no repair, so leave it out. Otherwise, use --from 'pay 1'"},
-		{"flow", rerunOf("pay 2"), "If nothing was undone, add --force"},
+		{"flow", rerunOf("pay 2"), `add --force. --force would also reopen "work.timeout/t"`},
 		{"flow", rerunOf("**"), "matches every failure"},
 		{"flow", rerunOf(), "has no names"},
 		{"flow", rerunOf(""), "must not be empty"},

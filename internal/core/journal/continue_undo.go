@@ -108,7 +108,7 @@ func (p workflowPlan) failedUndos() []string {
 		return names
 	}
 	follows := p.followers(calls, func(*plannedEvent) bool { return true })
-	return namesOf(calls[max(len(calls)-1, 0):], func(call *plannedCall) bool { return follows[call] && call.failed() })
+	return namesOf(calls[max(len(calls)-1, 0):], func(call *plannedCall) bool { return follows[call] && call.latest.Entry.Kind == KindFailure })
 }
 
 // hasEffect is false for a timer and a signal wait.

@@ -135,11 +135,7 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 	case from == "":
 		p.discardIf(v.discards)
 		p.UndoOnly = !how.Force && !v.exists() && p.undoesOwnError()
-		if unsafe = p.checkPending(); v.Obstacle != "" {
-			unsafe = &Unsafe{Later: []string{v.Obstacle.String()}, Handled: namesOf(p.calls(), (*plannedCall).staysFailed)}
-		} else if v.Truncated {
-			unsafe = new(Unsafe)
-		}
+		unsafe = cmp.Or(p.checkVerdict(v), p.checkPending())
 	default:
 		resumesChild := p.findChildFailure(from) >= 0
 		if resumesChild {
@@ -160,6 +156,17 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 	}
 	p.discardLastCalls()
 	p.planStartTime()
+}
+
+// checkVerdict rejects a plain continue that the worker's rehearsal has not cleared.
+func (p workflowPlan) checkVerdict(v verdict) *Unsafe {
+	switch {
+	case v.Obstacle != "":
+		return &Unsafe{Later: []string{v.Obstacle.String()}, Handled: namesOf(p.calls(), (*plannedCall).staysFailed)}
+	case v.Truncated:
+		return new(Unsafe)
+	}
+	return nil
 }
 
 // causeOf returns the index of a verdict's first input, or -1.
