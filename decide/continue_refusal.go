@@ -113,10 +113,10 @@ func unsafeText(id string, u *journal.Unsafe) string {
 		text += fmt.Sprintf("If the failed call %q is an undo, first finish it: `holdfast job continue %s --rerun %s`. ", u.Undos[0], id, rules.ShellWord(u.Undos[0]))
 	}
 	text += fmt.Sprintf("If all its work was undone, run `holdfast job restart %s`, which repeats every step. "+
-		"If only a part was, use --from with the first step that was undone, and --force. If nothing was undone, add ", id)
+		"If only a part was, redo that part in a new job, because --from would also repeat every later call, even in other items of a map. If nothing was undone, add ", id)
 	switch {
 	case u.From != "":
-		return text + "--force, which keeps every result, or --force --from " + rules.ShellWord(u.From) + " to repeat that call and all later ones"
+		return text + "--force, which keeps every result, or --force --from " + rules.ShellWord(u.From) + repeatsFrom
 	case len(u.Handled) > 0:
 		return text + "--force, and --rerun for each caught failure that should run again: " + rules.QuoteNames(u.Handled)
 	}

@@ -15,7 +15,7 @@ func (p *plan) checkNothingFinished(source *fsm.Life) error {
 	for _, member := range p.familyWithCalls(source) {
 		if work := p.finishedWork(member); work != "" {
 			text := fmt.Sprintf("a copy would repeat %s of `%s` with new idempotency keys, so a payment, for example, could be made twice. "+
-				"To resume that job and keep its results, use `job continue %s`. Only if all of its work may run again, use --again",
+				"To resume that job and keep its results, or to learn which repair is safe, use `job continue %s`. Only if all of its work may run again, use --again",
 				rules.CutText(work, maxDetailBytes), member.ID, rules.ShellOperand(member.ID))
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: member.ID, Field: "again", Detail: text}, "%s", text)
 		}

@@ -204,7 +204,7 @@ func TestFanOut_DoesNotCacheAFailure(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				fixed.Store(true)
 				for _, id := range failing.Load().([]string) {
-					_, err := r.Registry.(registry.Lives).ContinueProcess(t.Context(), id, registry.Continuation{})
+					_, err := r.Registry.(registry.Lives).ContinueProcess(t.Context(), id, registry.Continuation{Force: true})
 					check(t, err)
 				}
 				awaitFanOut(t, r, 30)

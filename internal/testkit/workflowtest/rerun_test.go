@@ -35,7 +35,7 @@ func (r *trial) runAfterFirstStep(ctx context.Context, run *work.Run, world Worl
 	return results, err
 }
 
-var reopenedCall = regexp.MustCompile(`(?:would reopen|overdue timers:) "([^"]+)"`)
+var reopenedCall = regexp.MustCompile(`(?:would (?:also )?reopen|overdue timers:) "([^"]+)"`)
 
 // rerun follows the advice of each rejection, and reports whether the registry has accepted a rerun.
 func (r *trial) rerun(ctx context.Context) bool {

@@ -48,7 +48,8 @@ def behind(cluster, requests, monkeypatch):
 
         def connect(intercept=lambda *_: None, tamper=lambda *_: None, **options):
             def record(method, request):
-                requests.append(json.loads(request))
+                if body := json.loads(request):  # a client probes a slow node with an empty one
+                    requests.append(body)
                 return intercept(method, request)
 
             url = proxies.enter_context(proxy(cluster.urls[0], tamper, record))

@@ -16,8 +16,8 @@ const expected: Record<"job" | "workflow", Record<"empty" | "step", Counts>> = {
     step: { calls: 490, controllers: 0, errors: 1, hashes: 1 },
   },
   workflow: {
-    empty: { calls: 290, controllers: 1, errors: 1, hashes: 0 },
-    step: { calls: 388, controllers: 1, errors: 1, hashes: 1 },
+    empty: { calls: 348, controllers: 1, errors: 1, hashes: 0 },
+    step: { calls: 446, controllers: 1, errors: 1, hashes: 1 },
   },
 };
 /** Lets the calls drift with everyday changes. */

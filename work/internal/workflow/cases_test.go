@@ -130,10 +130,10 @@ func TestTrip(t *testing.T) {
 			want: repairedAfter(released, released, "flight hotel"),
 		},
 		"from_failed_booking": {
-			program: trip(down, works), from: []string{"flight", "flight"}, client: confirmIn(3),
+			program: trip(down, works), from: []string{"flight --force", "flight --force"}, client: confirmIn(3),
 			want: repairedAfter(released, "flight release", "flight"),
 		},
-		"from_wait": {program: trip(works, works), from: []string{"confirmed"}, client: confirmIn(2), want: failed + "completed []"},
+		"from_wait": {program: trip(works, works), from: []string{"confirmed --force"}, client: confirmIn(2), want: failed + "completed []"},
 	})
 }
 

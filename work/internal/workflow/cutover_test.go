@@ -80,7 +80,7 @@ func TestCutover(t *testing.T) {
 		x.hasRun("reserve ship-1 ship-2")
 		x.repaired.Store(true)
 		time.Sleep(time.Minute)
-		x.reruns("check-1 check-2 reserve", "reserve")
+		x.rerunsByForce("check-1 check-2 reserve", "reserve")
 	})
 
 	inBubble(t, "rollback_stops_until_new_code_is_back", func(x *fixture) {

@@ -36,7 +36,7 @@ var errOutputTooLarge = work.Fail(work.FailureOutput, fmt.Errorf(
 
 // errKilledLeftovers is permanent, because a retry would repeat the command's work, and end the same way.
 var errKilledLeftovers = work.Fail(work.FailureOutput, fmt.Errorf(
-	"the result may be incomplete, because background processes were killed %v after the command had exited: make the command wait for them, or stop them", linger))
+	"the result may be incomplete, because background processes were killed %v after the command had exited: make the command wait for them, or stop them together with their own children", linger))
 
 // runAttempt is the handler of worker run: it runs the command for one attempt at a job.
 func (g *group) runAttempt(ctx context.Context, run *work.Run, input registry.JSON, command []string, f *workerFlags) (registry.JSON, error) {

@@ -144,7 +144,8 @@ class Steps:
         message = "the workflow stopped waiting for it"
         if call.type == "step":
             message += f", and {self._fate_of(call, run) if began else 'it had not started'}"
-        record = {"path": call.path, "interrupted": {"message": message, "turn": call.turn}}
+        interruption = {"message": message, "turn": call.turn}
+        record: Message = {"path": call.path, "interrupted": interruption}
         if call.type == "step" and call.in_cleanup:
             record["cleanup"] = True
         if began and call.runs_once:
