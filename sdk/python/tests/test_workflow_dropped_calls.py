@@ -58,6 +58,18 @@ def test_a_missing_await_fails_the_job(app, kind, start, name, is_last):
     assert "'notify'" in error.message
 
 
+def test_a_timeout_excuses_only_what_it_has_cut_short(app, kind, start):
+    @app.workflow(kind)
+    async def job(run, _):
+        async with asyncio.timeout(3600):
+            await times_out(run)
+            unserved(run, "forgotten")
+            with run.scope("later"):
+                await times_out(run)
+
+    assert "'forgotten' is never awaited" in failure(app, start(job)).message
+
+
 def test_a_missing_await_prevents_a_continue_as_new(app, kind, start):
     @app.workflow(kind)
     async def job(run, is_first: bool):
@@ -107,6 +119,14 @@ async def times_out(run):
         await asyncio.wait_for(unserved(run), 0.01)
 
 
+async def times_out_before_later_awaits(run):
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(0.01):
+            children = [unserved(run, name) for name in "ab"]
+            for each in [*children, asyncio.create_task(notify(run)), run.step("last", int)]:
+                await each
+
+
 async def cancels_tasks(run):
     started = asyncio.create_task(notify_with_others(run))
     await run.step("other", int)
@@ -131,6 +151,7 @@ async def leaves_waits(run):
         loses_a_select,
         outlasts_a_failed_sibling,
         times_out,
+        times_out_before_later_awaits,
         cancels_tasks,
         detaches_a_child,
         leaves_waits,

@@ -18,7 +18,7 @@ from .._runtime import databases
 from .._runtime.stack import is_ours
 from . import lines
 from .loop import Loop, outside, running
-from .tasks import Task
+from .tasks import Task, enter_timeout, exit_timeout
 from .workflow import Aborted, position
 
 _IN_A_STEP = "move it into a function, and call that with run.step"
@@ -211,6 +211,8 @@ def _patch_python() -> None:
         _precede(getattr(asyncio, primitive), "__init__", _note_owner)
     for lock in (asyncio.Lock, asyncio.Semaphore):
         _precede(lock, "__aenter__", _check_acquisition)
+    _precede(asyncio.Timeout, "__aenter__", enter_timeout)
+    _precede(asyncio.Timeout, "__aexit__", exit_timeout)
     for name in ("__await__", "add_done_callback"):
         _precede(private.tasks._GatheringFuture, name, _note_awaited)
     for transport in (

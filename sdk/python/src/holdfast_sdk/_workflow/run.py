@@ -38,7 +38,7 @@ from .calls import Body, Call, split_digests
 from .groups import WorkflowFuture
 from .host import Host
 from .loop import outside, running
-from .tasks import Cleanup, Task
+from .tasks import Cleanup, Origin, Task
 from .workflow import ContinueAsNew, RunningStep, Workflow, position
 
 _LONG_CALLS = 1000
@@ -345,7 +345,7 @@ class WorkflowRun:
         self._reconcile_digest(call, (input,))
         call.attached = not detached
         if call.attached:
-            workflow.unawaited[call] = asyncio.current_task()
+            workflow.unawaited[call] = Origin.of(asyncio.current_task())
         recorded = journal.calls.get(call.path, {}).get("child_kind", definition.kind)
         if recorded != definition.kind:
             message = f"{name!r} spawns a {definition.kind!r}, but was recorded with {recorded!r}"

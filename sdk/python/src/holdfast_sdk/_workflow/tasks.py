@@ -7,7 +7,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._errors import is_cancellation
 
@@ -71,6 +71,8 @@ class Task(asyncio.Task[Any]):
         """A `gather` reads its error, but awaits it only once its own future is awaited."""
         self._ending = False
         self._creator = asyncio.current_task(loop)
+        self.timeouts: tuple[asyncio.Timeout, ...] = getattr(self._creator, "timeouts", ())
+        """The `asyncio.timeout` blocks that it is in, or was created in."""
         super().__init__(coroutine, loop=loop, **options)
 
     def __hash__(self) -> int:
@@ -151,3 +153,31 @@ class Task(asyncio.Task[Any]):
         if self._ending and not self.cleanups:  # the earlier one may have been its own timeout
             self.end()
         return remaining
+
+
+class Origin(NamedTuple):
+    """The task that has started some work, and the timeouts around it at that time."""
+
+    task: Task | None
+    timeouts: tuple[asyncio.Timeout, ...]
+
+    @classmethod
+    def of(cls, task: Any) -> Origin:
+        return cls(task, task.timeouts if task else ())
+
+    @property
+    def has_timed_out(self) -> bool:
+        return any(timeout.expired() for timeout in self.timeouts)
+
+    def is_excused(self, root: Task) -> bool:
+        return self.has_timed_out or (self.task is not None and self.task.is_excused(root))
+
+
+def enter_timeout(timeout: asyncio.Timeout) -> None:
+    if isinstance(task := asyncio.current_task(), Task):
+        task.timeouts += (timeout,)
+
+
+def exit_timeout(timeout: asyncio.Timeout, *_: object) -> None:
+    if isinstance(task := asyncio.current_task(), Task):
+        task.timeouts = tuple(each for each in task.timeouts if each is not timeout)

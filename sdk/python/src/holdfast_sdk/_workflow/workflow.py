@@ -29,7 +29,7 @@ from .calls import Call, OpenWaits, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
 from .loop import AWAITS_OUTSIDE, SLEEP, Loop, running
-from .tasks import cleanups
+from .tasks import Origin, cleanups
 
 _MAX_CANCELS = 100
 _DROPPED = "was dropped, as the workflow has ended: await the call, or await or cancel its task"
@@ -97,10 +97,10 @@ class Workflow:
         """The context of the attempt that started the workflow, with what middleware has set."""
         self.resumed_context: contextvars.Context | None = None
         """The context of the current attempt, if that has resumed the workflow."""
-        self.coroutines: list[tuple[object, Any, Any]] = []
-        """The calls that it has to await, with their names and the tasks that have made them."""
-        self.unawaited: dict[Call, Any] = {}
-        """The attached children that it has neither awaited nor selected, with their tasks."""
+        self.coroutines: list[tuple[object, Any, Origin]] = []
+        """The calls that it has to await, with their names."""
+        self.unawaited: dict[Call, Origin] = {}
+        """The attached children that it has neither awaited nor selected."""
         self.maps: list[Slots] = []
         self._has_held_items = False
         self.cancel_reason: str | None = None
@@ -153,15 +153,15 @@ class Workflow:
                 await self._refuse_dropped_calls()
             if len(self.loop.tasks) > 1 or self.loop.generators:
                 await self._end_other_tasks()
-            for name, coroutine, _ in self.coroutines:  # such as an undo that lacks its `await`
-                if _is_unstarted(coroutine):
+            for name, coroutine, origin in self.coroutines:  # such as an undo without its `await`
+                if _is_unstarted(coroutine) and not origin.has_timed_out:
                     self.warn(codes.STEP_DROPPED, f"{name!r} {_DROPPED}")
         self.done = True
 
     def expect_await(self, name: object, coroutine: object) -> None:
         while self.coroutines and not _is_unstarted(self.coroutines[-1][1]):
             self.coroutines.pop()  # its task may hold a large result
-        self.coroutines.append((name, coroutine, asyncio.current_task(self.loop)))
+        self.coroutines.append((name, coroutine, Origin.of(asyncio.current_task(self.loop))))
 
     async def _refuse_dropped_calls(self) -> None:
         """Precedes the end of the other tasks, whose cancellation would excuse them."""
@@ -169,22 +169,19 @@ class Workflow:
             with contextlib.suppress(asyncio.CancelledError):  # it comes too late
                 await asyncio.sleep(0)  # only a task that has begun shows which calls it makes
 
-        def is_owed(task: Any) -> bool:
-            return task is None or not task.is_excused(self._root)
+        def is_owed(origin: Origin) -> bool:
+            return not origin.is_excused(self._root)
 
-        self.unawaited = {call: task for call, task in self.unawaited.items() if is_owed(task)}
-        dropped = [(name, task) for name, each, task in self.coroutines if _is_unstarted(each)]
+        self.unawaited = {call: each for call, each in self.unawaited.items() if is_owed(each)}
+        dropped = [(name, origin) for name, each, origin in self.coroutines if _is_unstarted(each)]
         tasks = {task._fut_waiter: task for task in self.loop.tasks}  # type: ignore[attr-defined]
         for call in self.open.values():
             if call.type == "step" or call.attached:
-                dropped += [(call.path, tasks.get(waiter.future)) for waiter in call.waiters]
-        problems = [f"{name!r} {_DROPPED}" for name, task in dropped if is_owed(task)]
+                dropped += [(call.path, Origin.of(tasks.get(each.future))) for each in call.waiters]
+        problems = [f"{name!r} {_DROPPED}" for name, origin in dropped if is_owed(origin)]
         for task in self.loop.failed_tasks:
-            if (
-                (task._log_traceback or task.gathered)
-                and not task.awaited
-                and is_owed(task._creator)
-            ):
+            origin = Origin(task._creator, task.timeouts)  # type: ignore[arg-type]
+            if (task._log_traceback or task.gathered) and not task.awaited and is_owed(origin):
                 problems.append(f"a task has raised {task._exception!r}, which is lost: await it")
         if problems:
             with contextlib.suppress(Aborted):
