@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import json
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
@@ -387,7 +388,7 @@ def test_autocommit_is_rejected(app, kind, open_db, result):
 @on("django")
 def test_django_rejects_a_step_inside_atomic(app, kind, db, result):
     job = app.job(kind)(lambda run, _: transaction.atomic(db.step)(run, "debit", book))
-    with pytest.raises(JobFailedError, match=r"invalid_step.*outside of `atomic`"):
+    with pytest.raises(JobFailedError, match=r"invalid_step.*open transaction of the Django"):
         result(job)
 
 
@@ -618,13 +619,16 @@ def test_anyio_cancels_a_step_only_once(app, kind, db, result, monkeypatch, effe
 
 
 def test_the_look_waits_for_a_commit_in_flight(app, kind, db, start):
-    with db.server.engine.connect() as stale:
+    with db.server.engine.connect() as stale, ThreadPoolExecutor(1) as stale_worker:
 
-        @app.job(kind)  # a strict job would fail, because it has this transaction open
-        def job(run, _):
-            row = {"key": run._attempt.idempotency_key("debit"), "id": run.job_id}
+        def store(row):
             stale.execute(text("SELECT holdfast_begin_step(:key, :id, 'debit')"), row)
             stale.execute(text("UPDATE holdfast_steps SET result = '7' WHERE key = :key"), row)
+
+        @app.job(kind)
+        def job(run, _):
+            row = {"key": run._attempt.idempotency_key("debit"), "id": run.job_id}
+            stale_worker.submit(store, row).result()  # the job must have no transaction open
             return db.step(run, "debit", book, estimate={"cents": 2})  # which is denied
 
         submitted = start(job, budget={"cents": 1})

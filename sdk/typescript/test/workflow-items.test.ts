@@ -23,7 +23,7 @@ for (const [form, itemOf] of Object.entries(forms)) {
     });
     await h.failure(id);
     service.repair();
-    await app.continueJob(id, { rerun: ["files/*"] });
+    await app.continueJob(id, { rerun: ["files/*"], force: true });
     assert.match(await h.attemptError(id), /^replay_diverged: step "texts\/1\/publish" was recorded for another item/);
     assert.deepEqual(published, ["A", "C"].map(itemOf));
     await h.cli("cancel", id, "--force");
