@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 
 import pytest
 from support import await_suspension, cli, eventually, failure, forever, warnings_of
@@ -33,6 +34,7 @@ def unserved(run, name="notify", **options):
 
 MISTAKES = {
     "step": lambda run: run.step("notify", int),
+    "function": notify,
     "sleep": lambda run: run.sleep("notify", 1),
     "map": lambda run: run.map("notify", [1], notify_one, limit=1),
     "task": lambda run: asyncio.create_task(run.step("notify", forever)),
@@ -56,6 +58,26 @@ def test_a_missing_await_fails_the_job(app, kind, start, name, is_last):
     error = failure(app, start(job))
     assert error.code == "invalid_step"
     assert "'notify'" in error.message
+
+
+async def keeps_a_coroutine(run):
+    receipt = notify(run)
+    await run.step("other", bool, bool(receipt))
+
+
+async def forgets_after_a_timeout(run):
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(run.sleep("pause", 3600), 0.01)
+    notify(run)
+
+
+@pytest.mark.parametrize("body", [keeps_a_coroutine, forgets_after_a_timeout])
+def test_a_function_without_its_await_fails_the_job(app, kind, start, body):
+    @app.workflow(kind)
+    async def job(run, _):
+        await body(run)
+
+    assert "'notify' was dropped" in failure(app, start(job)).message
 
 
 def test_a_timeout_excuses_only_what_it_has_cut_short(app, kind, start):
@@ -134,6 +156,27 @@ async def cancels_tasks(run):
     asyncio.create_task(run.step("unstarted", int)).cancel()
 
 
+async def times_out_before_a_coroutine(run):
+    async def in_order(*coroutines):
+        for coroutine in coroutines:
+            await coroutine
+
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(in_order(run.sleep("pause", 3600), notify(run)), 0.01)
+    await run.step("other", int)
+
+
+async def collects_garbage(run):
+    cycle = [notify(run)]
+    cycle.append(cycle)
+    del cycle
+    gc.collect()
+
+
+async def closes_a_coroutine(run):
+    notify(run).close()
+
+
 async def detaches_a_child(run):
     unserved(run, detached=True)
 
@@ -153,6 +196,9 @@ async def leaves_waits(run):
         times_out,
         times_out_before_later_awaits,
         cancels_tasks,
+        times_out_before_a_coroutine,
+        collects_garbage,
+        closes_a_coroutine,
         detaches_a_child,
         leaves_waits,
     ],

@@ -11,6 +11,7 @@ import itertools
 import logging
 import sys
 import threading
+import warnings
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -168,6 +169,30 @@ def _note_awaited(gathering: Any, *_: object) -> None:
             child.awaited = True
 
 
+def _watch_dropped_coroutines(module: Any) -> None:
+    """Python calls this hook for a coroutine that never began. A collection is outside any turn."""
+    warn_with_origin = module._warn_unawaited_coroutine
+
+    def on_drop(coroutine: Any) -> None:
+        if not coroutine.cr_origin:  # Python's own warning would name this function's line
+            message = f"coroutine {coroutine.__qualname__!r} was never awaited"
+            warnings.warn(message, RuntimeWarning, stacklevel=2, source=coroutine)
+            return
+        where = position.get() if running() else None
+        if where and lines.is_application(coroutine.cr_frame):
+            caller = sys._getframe(1)
+            is_immediate = coroutine.cr_origin[0][:2] == (
+                caller.f_code.co_filename,
+                caller.f_lineno,
+            )
+            # What a cancellation leaves unstarted is dropped with its traceback, in any task.
+            if is_immediate or not where.workflow.loop.has_canceled:
+                where.workflow.expect_await(coroutine.__name__, coroutine)
+        warn_with_origin(coroutine)
+
+    module._warn_unawaited_coroutine = on_drop
+
+
 def _hash_of_gather(future: Any) -> int:
     in_workflow = isinstance(future.get_loop(), Loop)
     return hash(future._children[0]) if in_workflow else object.__hash__(future)
@@ -199,6 +224,7 @@ def _patch_python() -> None:
     sys.addaudithook(_audit)
     gc.callbacks.append(_around_collection)
     _silence_replays(logging.Logger)
+    _watch_dropped_coroutines(warnings)
     for name in vars(asyncio.AbstractEventLoop).keys() - vars(Loop).keys():
         if name.startswith(_LOOP_IO):
             setattr(Loop, name, _run_in_executor if name == "run_in_executor" else _forbid_io)

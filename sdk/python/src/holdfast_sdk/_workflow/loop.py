@@ -51,6 +51,8 @@ class Loop(asyncio.AbstractEventLoop):
         self.rounds = 0
         self.in_turn = False
         self.closed = False
+        self.has_canceled = False
+        """Some task has been canceled, also by a timeout."""
         self.is_outside = False
         """The current callback is in an `outside` block."""
         self.outer = asyncio.get_running_loop()
@@ -68,11 +70,13 @@ class Loop(asyncio.AbstractEventLoop):
     def take_turn(self, action: Callable[[], object]) -> None:
         """Calls `action`, and then runs callbacks until none is ready."""
         hooks = sys.get_asyncgen_hooks()
+        origin_depth = sys.get_coroutine_origin_tracking_depth()
         outer_task = asyncio.current_task(self.outer)
         assert outer_task
         asyncio._leave_task(self.outer, outer_task)
         asyncio._set_running_loop(self)
         sys.set_asyncgen_hooks(self.generators.append, lambda generator: None)
+        sys.set_coroutine_origin_tracking_depth(origin_depth or 1)
         self.in_turn = True
         self._positions = {}
         try:
@@ -82,6 +86,7 @@ class Loop(asyncio.AbstractEventLoop):
             self.in_turn = False
             self.firing = ""
             sys.set_asyncgen_hooks(*hooks)
+            sys.set_coroutine_origin_tracking_depth(origin_depth)
             asyncio._set_running_loop(self.outer)
             asyncio._enter_task(self.outer, outer_task)
 

@@ -123,6 +123,7 @@ class Task(asyncio.Task[Any]):
         loop = self._workflow_loop
         if self.done() or loop.closed:
             return super().cancel(msg)
+        loop.has_canceled = True
         if loop.firing:
             msg = TimedOut(msg or "")
             msg.path = loop.firing
