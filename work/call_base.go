@@ -24,6 +24,8 @@ type baseCall struct {
 	named bool
 	// cleanup means that a plain handler had received the job's cancellation when the call began.
 	cleanup bool
+	// withoutCancel means that nothing can cancel the context of a plain handler's call, as in a cleanup.
+	withoutCancel bool
 	// over is set when the call has returned. [IdempotencyKey] reads it without the lock.
 	over atomic.Bool
 	// written is the last entry that the call has stored, and writtenValue was its value, so that a large

@@ -158,7 +158,7 @@ func (c *baseCall) encodeForCommit(s *stepFunction, value any, o stepOptions) (r
 	}
 	text, err := c.encodeResult(s, value, o.result)
 	if err == nil {
-		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.handler.replay.LastFailure(), Cleanup: c.cleanup}
+		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.handler.replay.LastFailure(), Cleanup: c.cleanup || c.withoutCancel}
 		entry.Settlement = s.meter.Settlement()
 		err = jobs.CheckSQLResult(entry)
 	}

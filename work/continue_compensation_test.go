@@ -63,6 +63,29 @@ func TestContinueFromEnd_DoesNotResumeTheCleanupOfACanceledJob(t *testing.T) {
 	}, work.CleanupTimeout(time.Minute))
 }
 
+func TestContinue_RejectsAnUndoAfterTheJobsOwnError(t *testing.T) {
+	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+		_ = s.step(ctx, run, "charge", nil)
+		_ = s.step(ctx, run, "stock", nil)
+		_ = s.step(context.WithoutCancel(ctx), run, "refund", nil)
+		return s.outage()
+	}, func(s *shop) {
+		s.suffersOutage(registry.StateFailed)
+		s.rejects("order", registry.Continuation{}, `has called "refund"`)
+		s.rejects("order", registry.Continuation{From: "stock"}, `has called "refund"`)
+	})
+}
+
+func TestContinue_FollowsACleanupOnThePathOfSuccess(t *testing.T) {
+	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+		_ = s.step(context.WithoutCancel(ctx), run, "unlock", nil)
+		return s.step(ctx, run, "ship", s.outage())
+	}, func(s *shop) {
+		s.suffersOutage(registry.StateFailed)
+		s.continues("order", registry.Continuation{}, 0)
+	})
+}
+
 func TestContinueFromEnd_ResumesTheChildrenOfAMap(t *testing.T) {
 	runVersionedShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.Map(ctx, run, "m", []string{"card a", "card b"}, 1, func(ctx context.Context, name string) (bool, error) {

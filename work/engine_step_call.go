@@ -92,6 +92,7 @@ func (r *plainRun) enter(ctx context.Context, named bool) *call {
 	c.endReactions()
 	c.pass.hasNamedCalls = c.pass.hasNamedCalls || named
 	c.began, c.wasLive, c.cleanup = time.Now(), ctx.Err() == nil, r.cancelDelivered()
+	c.withoutCancel = unwatched(ctx).Done() == nil
 	c.overlapped = c.step.calls > 0
 	if c.overlapped {
 		c.concurrent = true
@@ -257,7 +258,7 @@ func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 	if err := c.settlePending(ctx, entry); err != nil {
 		return err
 	}
-	entry.Cleanup = c.cleanup && entry.HasEffect()
+	entry.Cleanup = (c.cleanup || c.withoutCancel) && entry.HasEffect()
 	if entry.Large == nil {
 		c.written, c.writtenValue = entry, entry.Value
 	}

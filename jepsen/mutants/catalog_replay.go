@@ -36,7 +36,7 @@ func replayRules() []Mutant {
 		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/engine_suspend_provisional.go", "if !p.runsOn && !r.StopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
 		rule("cancel_early", "a strict replay is canceled from the start", "work/engine_replay_cancellation.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", ", strict: a replay takes another path [cleanup"),
-		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/engine_step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
+		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/engine_step_call.go", "(c.cleanup || c.withoutCancel) && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", "a continue retains a cleanup"),
 		rule("outer_skipped", "a canceled outer step is not entered", "work/engine_step.go", "if err == errInterrupted && c.resumes(path, first) {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
 			with("step undone", "a cleanup inside a step does not run"),

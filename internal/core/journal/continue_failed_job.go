@@ -124,6 +124,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	}
 	cut := len(p.events)
 	plain := how.From == "" && !how.Restart && !how.Force
+	var causes []*plannedEvent
 	switch {
 	case how.Restart:
 		cut, p.NewKeys = 0, named
@@ -137,7 +138,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 			cut, p.NoSuchStep = len(p.events), true
 		}
 	default:
-		p.discardCauses(job.Status.AwaitOutput, plain)
+		causes = p.discardCauses(job.Status.AwaitOutput, plain)
 	}
 	for i := range p.events[cut:] {
 		// A signal from SignalOrRegister is input, and its sender cannot repeat it. It goes only if it is named.
@@ -148,7 +149,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	p.discardStaleGroups()
 	p.discardChildFailures(plain)
 	if plain && p.Unsafe == nil {
-		p.Unsafe = p.findCleanup(LastContinue(job).KeptEvents)
+		p.Unsafe = p.findCleanup(job, causes)
 	} else if how.From != "" && !Overrides(how) {
 		p.Unsafe = p.checkFrom(verdict{})
 	}
@@ -157,15 +158,41 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	return p
 }
 
-// findCleanup returns nil unless the job has begun to clean up. Even a step that failed may have undone
-// work whose results a continue keeps. An operator has already decided on the inherited events.
-func (p *Plan) findCleanup(inherited uint64) *Unsafe {
-	for _, event := range p.events {
-		if event.Entry.Cleanup && event.Sequence > inherited {
+// findCleanup returns nil unless the job may have begun to undo its work. Even a step that failed may have
+// undone work whose results a continue keeps. A cleanup on the path of success, such as an unlock, precedes
+// the causes or is in another item of their map. An operator has already decided on the inherited events.
+func (p *Plan) findCleanup(job *registry.ProcessRecord, causes []*plannedEvent) *Unsafe {
+	anyCounts := len(causes) == 0 || job.Runs.Cancellation != nil
+	inherited := LastContinue(job).KeptEvents
+	byPath := make(map[Path]*plannedEvent)
+	for _, cause := range causes {
+		byPath[cause.Entry.Path] = cause
+	}
+	earlierCauses := make(scopeCounts)
+	for i := range p.events {
+		event, path := &p.events[i], p.events[i].Entry.Path
+		if byPath[path] == event {
+			earlierCauses.add(path)
+		}
+		if !event.Entry.Cleanup || event.Sequence <= inherited {
+			continue
+		}
+		if anyCounts || earlierCauses.outsideOtherItems(path) > 0 || insideOwnError(path, byPath) {
 			return &Unsafe{Later: []string{event.label()}, From: event.label()}
 		}
 	}
 	return nil
+}
+
+// insideOwnError reports whether a path is at or inside a cause that no inner call has failed. Such a step
+// cleans up before its failure is recorded.
+func insideOwnError(path Path, causes map[Path]*plannedEvent) bool {
+	for ; path != ""; path = path.Parent() {
+		if cause := causes[path]; cause != nil && len(cause.Entry.Causes) == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // named reports whether the entry is identified by a path.
@@ -227,7 +254,8 @@ func finished(outcomes map[Path]*plannedEvent, path Path) bool {
 
 // discardCauses discards the failures that failed the job, and the interruptions, expiries and
 // exhausted budgets after which no step started. With check it also looks for what makes that unsafe.
-func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
+// It returns the failures that failed the job.
+func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) []*plannedEvent {
 	outcomes := p.outcomes()
 	recorded := causesOf(output)
 	var first *plannedEvent
@@ -275,6 +303,7 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 			p.Unsafe = &Unsafe{Later: p.startedAfter(event, outcomes), From: event.label()}
 		}
 	}
+	return all
 }
 
 // discardOverBudget discards the exhausted budgets that the handler has not acted on. Parallel steps fail

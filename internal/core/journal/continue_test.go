@@ -84,6 +84,39 @@ func TestContinueAfterACleanup(t *testing.T) {
 	}
 }
 
+func TestContinue_TellsAnUndoFromACleanupOnThePathOfSuccess(t *testing.T) {
+	cleanup := func(path Path) Entry { return Entry{Kind: KindResult, Path: path, Value: null, Cleanup: true} }
+	failure := func(path Path, causes ...Path) Entry {
+		return Entry{Kind: KindFailure, Path: path, Error: down, Causes: causes}
+	}
+	failedUndo := failure("release")
+	failedUndo.Cleanup = true
+	canceled := failedOf("ship")
+	canceled.Runs.Cancellation = new(registry.Cancellation)
+	for name, c := range map[string]struct {
+		job     *registry.ProcessRecord
+		entries []Entry
+		undo    string
+	}{
+		"before the cause":           {failedOf("ship"), []Entry{cleanup("unlock"), failure("ship")}, ""},
+		"before an inner cause":      {failedOf("o"), []Entry{cleanup("o/unlock"), failure("o/ship"), failure("o", "o/ship")}, ""},
+		"in another item":            {failedOf("m/0/ship"), []Entry{failure("m/0/ship"), cleanup("m/1/unlock")}, ""},
+		"in the same item":           {failedOf("m/0/ship"), []Entry{failure("m/0/ship"), cleanup("m/0/refund")}, "m/0/refund"},
+		"after the map":              {failedOf("m/0/ship"), []Entry{failure("m/0/ship"), cleanup("refund")}, "refund"},
+		"inside a step that failed":  {failedOf("o"), []Entry{cleanup("o/refund"), failure("o")}, "o/refund"},
+		"the cause is in a cleanup":  {failedOf("release"), []Entry{cleanup("refund"), failedUndo}, "release"},
+		"the job was canceled":       {canceled, []Entry{cleanup("refund"), failure("ship")}, "refund"},
+		"no step has failed the job": {failedOf(), []Entry{cleanup("refund")}, "refund"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			unsafe := planOf(t, c.job, registry.Continuation{}, append([]Entry{chargeStep}, c.entries...)...).Unsafe
+			if (unsafe != nil) != (c.undo != "") || unsafe != nil && unsafe.From != c.undo {
+				t.Errorf("the continue is unsafe because of %+v, want %q", unsafe, c.undo)
+			}
+		})
+	}
+}
+
 func TestContinueWithRepeatedWaits(t *testing.T) {
 	spawn := Entry{Kind: KindSpawn, Path: "ship", Child: "c"}
 	timeout := Entry{Kind: KindInterrupted, Path: "ship", Error: down, Deadline: true, Followed: true}

@@ -118,7 +118,7 @@ type Entry struct {
 	EndedMs  uint64 `json:"ended_ms,omitempty"`
 	Winner   Path   `json:"winner,omitempty"`
 	// Cleanup marks a step or child that began after the handler had received the job's cancellation,
-	// or a step in a cleanup block of a workflow.
+	// or a step in a cleanup block.
 	Cleanup bool `json:"cleanup,omitempty"`
 	// Trace has the events since the previous entry, in their stored form. Spec 9.11.
 	Trace []string `json:"trace,omitempty"`

@@ -20,9 +20,9 @@ var engines = []struct {
 	patterns []string
 	lines    int
 }{
-	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 5743},
-	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 5535},
-	{"TypeScript", []string{"sdk/typescript/src/engine"}, 4436},
+	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 5750},
+	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 5485},
+	{"TypeScript", []string{"sdk/typescript/src/engine"}, 4406},
 }
 
 // engineSlack is how far an engine may shrink before its number has to follow, so that no room builds up.

@@ -6,7 +6,7 @@ import threading
 import pytest
 from support import both_modes, cli, eventually, forever, pass_time, proxy, running, warnings_of
 
-from holdfast_sdk import Holdfast, JobFailedError, Snooze, SyncRun
+from holdfast_sdk import ClusterError, Holdfast, JobFailedError, PermanentError, Snooze, SyncRun
 from holdfast_sdk._jobs.journal import idempotency_key
 
 
@@ -54,6 +54,23 @@ def test_cleanup_inside_an_outer_step_runs_and_is_marked(app, cluster, kind, sta
     assert effects == ["reserve", "release"]
     with pytest.raises(AssertionError, match="clean"):
         cli("--addrs", cluster.addrs[0], "job", "continue", submitted.id)
+
+
+def test_a_cleanup_after_the_jobs_own_error_prevents_a_continue(app, kind, start):
+    @app.job(kind)
+    async def job(run, _):
+        await run.step("pay", bool)
+        await run.step("stock", bool)
+        with run.cleanup():
+            await run.step("refund", bool)
+        raise PermanentError("sold_out")
+
+    submitted = start(job)
+    with pytest.raises(JobFailedError, match="sold_out"):
+        app.sync.result(submitted, timeout=10)
+    for from_step in (None, "stock"):
+        with pytest.raises(ClusterError, match='has called "refund"'):
+            app.sync.continue_job(submitted, from_step=from_step)
 
 
 @both_modes

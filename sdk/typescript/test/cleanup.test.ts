@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import type { Run } from "holdfast-sdk";
+import { PermanentError, type Run } from "holdfast-sdk";
 import { deferred, eventually, Fixture, recordOf, sharedNode, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
@@ -121,3 +121,18 @@ for (const [fault, warning] of [
     });
   }
 }
+
+test("a cleanup after the job's own error prevents a continue", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run) => {
+    await run.step("pay", () => true);
+    await run.step("stock", () => false);
+    await run.cleanup(() => run.step("refund", () => true));
+    throw new PermanentError("sold_out");
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await f.app.wait(id, { signal: t.signal });
+  await assert.rejects(f.app.continueJob(id), /has called "refund"/);
+  await assert.rejects(f.app.continueJob(id, { fromStep: "stock" }), /has called "refund"/);
+});

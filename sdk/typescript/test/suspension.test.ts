@@ -249,11 +249,12 @@ void describe("cancellation", { concurrency: true }, () => {
     assert.equal(await refund.result(await ids.promise), "refunded");
   });
 
-  test("only the steps after it are marked as cleanup", async (t) => {
+  test("only the steps after it or in a cleanup block are marked as cleanup", async (t) => {
     const f = new Fixture(t, [node()]);
     const ids = deferred<string>();
     await cancel(f, 1, async (run) => {
       ids.resolve(run.id);
+      await run.step("outside", nothing);
       await run.cleanup(() => run.step("before", nothing));
       await run.waitFor("paid").catch(() => run.cleanup(() => run.step("after", nothing)));
     });
@@ -264,7 +265,7 @@ void describe("cancellation", { concurrency: true }, () => {
     };
     assert.deepEqual(
       events.filter(({ payload }) => payload.cleanup).map(({ payload }) => payload.name),
-      ["after"],
+      ["before", "after"],
     );
   });
 });

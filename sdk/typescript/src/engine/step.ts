@@ -175,7 +175,7 @@ async function recover(attempt: Attempt, context: Context, frame: Frame, spec: S
   await prepare(attempt, context, spec);
   // Its settlement ends the permit of an at-most-once run.
   frame.meter = new Meter(attempt.permits, spec.path, needs);
-  const cleanup = attempt.replay.isCleanup(spec.ticket.order, spec.path);
+  const cleanup = context.cleanup || attempt.replay.isCleanup(spec.ticket.order, spec.path);
   await endRun(attempt, context, frame);
   const after = attempt.journal.lastFailure?.path;
   await recordResult(attempt, frame, spec, result, { after, cleanup, ...detailsOf(spec) });
@@ -212,7 +212,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   }
   const took_ms = Math.ceil(performance.now() - startedAt);
 
-  const cleanup = replay.isCleanup(ticket.order, ticket.path);
+  const cleanup = context.cleanup || replay.isCleanup(ticket.order, ticket.path);
   await endRun(attempt, context, frame, "error" in run ? attempt.failureOf(run.error) : undefined);
 
   const deliveries = deliveriesOf(frame);

@@ -215,7 +215,7 @@ class Call(CallState):
         if not admit(attempt, where, self.path):
             await self.await_release(where)
         self.dawdled = attempt.replay.note_call(where, self.path, where.frame.calls > 1)
-        self.marks |= cleanup_mark(attempt)
+        self.marks |= {"cleanup": True} if where.cleanup else cleanup_mark(attempt)
         attempt.check_halted(where)
 
     async def await_release(self, where: Position) -> None:
