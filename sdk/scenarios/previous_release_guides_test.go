@@ -31,6 +31,14 @@ type difference struct {
 // expectedDifferences is empty at the start of each release's development.
 var expectedDifferences = []difference{
 	{
+		suite: "python/guides",
+		step:  "the loser of a race",
+		files: []string{"examples/guides/python/test_workflow_mistakes.py"},
+		replace: map[string]string{
+			`[(leaves_a_loser, "second"), (selects, "first")]`: `[(selects, "first")]`,
+		},
+	},
+	{
 		suite: "typescript/guides",
 		step:  "the loser of a race",
 		files: []string{"examples/guides/typescript/workflow-mistakes.test.ts"},

@@ -244,16 +244,17 @@ async def selects(run: Run, _: str) -> str:
     return await next_reply(run)
 
 
-@pytest.mark.parametrize(("workflow", "reply"), [(leaves_a_loser, "second"), (selects, "first")])
-def test_loser(cluster: Cluster, workflow: Workflow, reply: str) -> None:
-    with running(cluster, workflow):
-        job = submit(workflow)
+def test_loser(cluster: Cluster) -> None:
+    with running(cluster, leaves_a_loser):
+        job = submit(leaves_a_loser)
+        cluster.advance(hours=2)
+        with pytest.raises(JobFailedError, match="has lost a race"):
+            app.sync.result(job)
+    with running(cluster, selects):
+        job = submit(selects)
         cluster.advance(hours=2)
         app.sync.signal(job, "reply", "first")
-        cluster.advance(hours=1)
-        if app.sync.get(job).state == "running":
-            app.sync.signal(job, "reply", "second")
-        assert app.sync.result(job) == reply
+        assert app.sync.result(job) == "first"
 
 
 async def check(site: str) -> None:

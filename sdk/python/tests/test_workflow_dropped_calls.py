@@ -244,6 +244,49 @@ def test_a_child_that_has_finished_needs_no_await_unless_it_has_failed(app, kind
         app.sync.result(submitted, timeout=20)
 
 
+async def reply(run, scope):
+    with run.scope(scope):
+        return await run.wait_for("reply", str)
+
+
+@pytest.mark.parametrize("in_task", [False, True])
+def test_the_loser_of_a_race_cannot_take_the_signal_of_a_later_wait(app, kind, start, in_task):
+    is_corrected = False
+
+    @app.workflow(kind)
+    async def job(run, _):
+        loser = asyncio.create_task(reply(run, "first"))
+        await asyncio.wait([loser], timeout=0.01)
+        if is_corrected:
+            loser.cancel()
+        later = reply(run, "second")
+        return await (asyncio.create_task(later) if in_task else later)
+
+    submitted = start(job)
+    assert "'first/reply' has lost a race" in failure(app, submitted).message
+    is_corrected = True
+    app.sync.continue_job(submitted)
+    app.sync.signal(submitted, "reply", "yes")
+    assert app.sync.result(submitted, timeout=20) == "yes"
+
+
+def test_waits_for_one_signal_can_stay_in_a_race(app, kind, start):
+    @app.workflow(kind)
+    async def job(run, _):
+        tasks = []
+        for scope in "ab":
+            tasks.append(asyncio.create_task(reply(run, scope)))
+            await run.step(f"remind {scope}", int)
+            await asyncio.wait(tasks, timeout=0.01)
+        return [await task for task in tasks]
+
+    submitted = start(job)
+    await_suspension(app, submitted)
+    for value in "12":
+        app.sync.signal(submitted, "reply", value)
+    assert sorted(app.sync.result(submitted, timeout=20)) == ["1", "2"]
+
+
 def test_a_workflow_that_fails_keeps_its_error(cluster, app, kind, start):
     @app.workflow(kind)
     async def job(run, _):

@@ -103,6 +103,10 @@ class Call:
         return self.item is not None and self.item.held
 
     @property
+    def name(self) -> str:
+        return self.path.rpartition("/")[2]
+
+    @property
     def shell_name(self) -> str:
         return shlex.quote(unquote(self.path))
 

@@ -58,6 +58,8 @@ class Loop(asyncio.AbstractEventLoop):
         self.outer = asyncio.get_running_loop()
         self.task_numbers = itertools.count()
         self.tasks: dict[Task, None] = {}
+        self.losers: set[Task] = set()
+        """The running tasks that have lost a race, and have not been awaited since."""
         self.failed_tasks: list[Task] = []
         self.timers: dict[str, Timer] = {}
         self.generators: list[AsyncGenerator[Any, Any]] = []
@@ -197,6 +199,7 @@ class Loop(asyncio.AbstractEventLoop):
 
     def _forget(self, task: Task) -> None:
         del self.tasks[task]
+        self.losers.discard(task)
         if task._log_traceback:
             self.failed_tasks.append(task)
 

@@ -92,7 +92,20 @@ class Task(asyncio.Task[Any]):
             self.gathered = True
         else:
             self.awaited |= is_wait
+        if is_wait:
+            self._workflow_loop.losers.discard(self)
         super().add_done_callback(callback, **options)
+
+    def remove_done_callback(self, callback: Any, /) -> int:
+        """This is how `asyncio.wait` stops waiting for a task."""
+        if not self.done():
+            self._workflow_loop.losers.add(self)
+        return super().remove_done_callback(callback)
+
+    def follows(self, loser: Task) -> bool:
+        """Reports whether it has started the loser, or that task now awaits it instead."""
+        is_awaited = (self.awaited or self.gathered) and self not in self._workflow_loop.losers
+        return self is loser._creator or (is_awaited and self._creator is loser._creator)
 
     def is_excused(self, root: Task) -> bool:
         """Reports whether it, or a task that has started it, may leave calls unfinished.

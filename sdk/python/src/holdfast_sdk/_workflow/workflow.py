@@ -11,7 +11,7 @@ import inspect
 import itertools
 import sys
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, NamedTuple, NoReturn, Protocol
 
 from .. import codes
@@ -101,6 +101,8 @@ class Workflow:
         """The calls that it has to await, with their names."""
         self.unawaited: dict[Call, Origin] = {}
         """The attached children that it has neither awaited nor selected."""
+        self._new_signal_waits: list[Call] = []
+        """Those that the current turn has opened."""
         self.maps: list[Slots] = []
         self._has_held_items = False
         self.cancel_reason: str | None = None
@@ -224,12 +226,33 @@ class Workflow:
             if raised_by_signal(error):
                 raise
             self.fail(codes.HANDLER_FAILED, f"a task raised {error!r}")
+        if self._new_signal_waits and self.loop.losers and not self.replaying:
+            with contextlib.suppress(Aborted):
+                self._refuse_losing_waits()
+        self._new_signal_waits.clear()
         if not self._has_held_items:  # each of thousands of items may have a map
             return
         for slots in reversed(self.maps):  # inner ones first
             # A held item may have a lock for which the items with the slots are waiting.
             while slots.has_queue and not self._awaits_input(slots):
                 slots.resume_next()
+
+    def _refuse_losing_waits(self) -> None:
+        """The older wait gets the next signal. It is checked late, as a turn may still end it."""
+        tasks = {task._fut_waiter: task for task in self.loop.tasks}  # type: ignore[attr-defined]
+
+        def waits_among(calls: Iterable[Call]) -> list[tuple[Call, Any]]:
+            waits = ((call, tasks.get(each.future)) for call in calls for each in call.waiters)
+            return [(call, task) for call, task in waits if call.type == "signal" and task]
+
+        lost = [wait for wait in waits_among(self.open.values()) if wait[1] in self.loop.losers]
+        for (old, loser), (new, task) in itertools.product(
+            lost, waits_among(self._new_signal_waits)
+        ):
+            if old is not new and old.name == new.name and task.follows(loser):
+                problem = f"{old.path!r} has lost a race, but would take the signal of {new.path!r}"
+                advice = "cancel its task, or use run.select with run.signal"
+                self.refuse(codes.SIGNAL_UNREAD, f"the wait {problem}: {advice}")
 
     def holds_items(self) -> bool:
         return self._has_held_items and any(slots.held or slots.has_queue for slots in self.maps)
@@ -394,6 +417,8 @@ class Workflow:
             self.unstarted[call.path] = call
         else:
             self.waits.add(call, waiter)
+        if call.type == "signal":
+            self._new_signal_waits.append(call)
         self.check_pending(call)
 
     def _close_call(self, call: Call) -> None:
