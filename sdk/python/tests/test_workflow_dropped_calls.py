@@ -244,6 +244,21 @@ def test_a_child_that_has_finished_needs_no_await_unless_it_has_failed(app, kind
         app.sync.result(submitted, timeout=20)
 
 
+def test_the_error_for_a_needless_child_says_how_to_cancel_it(app, kind, start):
+    is_corrected = False
+
+    @app.workflow(kind)
+    async def job(run, _):
+        child = unserved(run)
+        if is_corrected:
+            await run.step("cancel", app.cancel, await run.child_id(child))
+
+    submitted = start(job)
+    assert "app.cancel, await run.child_id(child)" in failure(app, submitted).message
+    is_corrected = True
+    app.sync.result(app.sync.submit(job, None), timeout=20)
+
+
 async def reply(run, scope):
     with run.scope(scope):
         return await run.wait_for("reply", str)

@@ -82,7 +82,11 @@ class Ending:
             child_id = self._host.journal.calls.get(call.path, {}).get("child_id")
             if not child_id or await self._host.needs_await(child_id):
                 problem = f"the child {call.path!r} is never awaited, so its work may be lost"
-                workflow.refuse(codes.STEP_DROPPED, f"{problem}: await it, or pass detached=True")
+                advice = (
+                    "await it, or pass detached=True. If it is no longer needed, cancel it with"
+                    " `await run.step(name, app.cancel, await run.child_id(child))`"
+                )
+                workflow.refuse(codes.STEP_DROPPED, f"{problem}: {advice}")
         try:
             result = None if workflow.next_input else job_result(workflow, self._result_type)
         except Exception as error:
