@@ -2547,8 +2547,7 @@ type JobRecord struct {
 	ProgressNumber uint64 `protobuf:"varint,13,opt,name=progress_number,json=progressNumber,proto3" json:"progress_number,omitempty"`
 	// For a step: how long this run of its function took.
 	TookMs uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
-	// The call began after the handler had received the job's cancellation, or in a cleanup block of
-	// a workflow.
+	// The call began after the handler had received the job's cancellation, or in a cleanup block.
 	Cleanup bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what
 	// that cannot, such as its types. With "required": true, only a worker with derives_keys gets the
