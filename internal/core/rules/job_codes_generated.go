@@ -110,7 +110,8 @@ const (
 	// WarningUnorderedStart means that coroutines were passed in a set or generator, and asyncio
 	// starts them in another order in each replay.
 	WarningUnorderedStart = "unordered_start"
-	// WarningSignalUnread means that a wait has taken a signal whose value the handler never read.
+	// WarningSignalUnread means that a wait has taken a signal whose value the handler never read. In
+	// a workflow, a loser of a race that would take the signal of a later wait fails the job instead.
 	WarningSignalUnread = "signal_unread"
 	// WarningSignalDropped means that a wait has taken a signal while a later wait for it was open. In
 	// a workflow, a known loser of a race fails the job instead.

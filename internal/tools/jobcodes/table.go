@@ -227,7 +227,7 @@ var groups = []group{{
 		remedy: "Pass a list to `as_completed`, and tasks to `wait`",
 	}, {
 		name: "signal_unread", only: "Python",
-		cause:  "a wait has taken a signal whose value the handler never read",
+		cause:  "a wait has taken a signal whose value the handler never read. In a workflow, a loser of a race that would take the signal of a later wait fails the job instead",
 		remedy: "Race waits with `run.select`. TypeScript reports a lost signal as `signal_dropped`",
 	}, {
 		name: "signal_dropped", only: "TypeScript",
