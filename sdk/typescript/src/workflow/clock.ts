@@ -1,7 +1,7 @@
 // Gives workflow code the same `Date.now()`, `new Date()` and `Math.random()` in every replay.
 // They are replaced only during a round, because libraries compare `Date` with a reference that they have saved.
+import { linesOf, withFrames } from "../jobs/lines.js";
 import { hashOf } from "../values/leaves.js";
-import { linesOf, withFrames } from "./lines.js";
 import { type Position, positions, workflowCode } from "./workflow.js";
 
 /** A sampled span or a line of the log needs the real time, and must not shift the workflow's random numbers. */

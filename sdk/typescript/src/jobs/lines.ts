@@ -1,5 +1,5 @@
 // Finds the line of the application that an error message should name.
-import { framesOf, sdkDirectory } from "../jobs/traceback.js";
+import { framesOf, sdkDirectory } from "./traceback.js";
 
 const maxFrames = 50;
 const location = /^\s*at (?:async )?(?:.*? \()?(.*:\d+)\)?$/;
