@@ -26,7 +26,7 @@ A call that fails has one of these codes. Their numbers, names and fields are st
 
 * **Go:** the error is a ` + "`*registry.Error`" + `. Match its code with ` + "`errors.Is(err, registry.ErrFenced)`" + `, and read its fields with ` + "`errors.As`" + `.
 * **gRPC:** the status carries one ` + "`holdfast.v1.ErrorDetail`" + `. The status code is only the closest gRPC equivalent.
-* **CLI:** the error goes to stderr. With ` + "`--output json`" + ` it is an object with ` + "`code`" + `, ` + "`message`" + `, ` + "`definite`" + ` and the fields.
+* **CLI:** the error goes to stderr. With ` + "`--output json`" + ` it is an object with ` + "`code`" + `, ` + "`message`" + `, ` + "`definite`" + ` and the fields, on the last line. Warnings, also of a command that succeeds, are then lines with the fields ` + "`time`" + `, ` + "`level`" + ` and ` + "`msg`" + `.
 
 [The spec](../spec/core.md#5-the-calls) and the comments on ` + "`registry.Registry`" + ` list the errors that each call can return.
 
