@@ -78,8 +78,6 @@ type plannedInput struct {
 
 func (i plannedInput) is(kind Kind) bool { return i.outcome != nil && i.outcome.Entry.Kind == kind }
 
-func (i plannedInput) failed() bool { return i.outcome != nil && i.outcome.Entry.Failure() }
-
 // workflowPlan is a plan with the inputs of its workflow. Turn N follows inputs[N-1].
 type workflowPlan struct {
 	*Plan

@@ -81,10 +81,10 @@ func workflowRerunsCommittedStep(j *stepJob) {
 	// A relay may delete the row at any time from now on, so the operator must vouch for it.
 	_, err := j.r.(registry.Outboxes).AcquireOutbox(j.Context(), registry.OutboxClaim{Name: "app", DatabaseID: "db", Holder: "relay", TTLMs: 10_000})
 	mustSucceed(j.T, err)
-	if _, err := j.r.(registry.Lives).ContinueProcess(j.Context(), j.id, how); err == nil || !strings.Contains(err.Error(), "would commit again") {
+	if _, err := j.r.(registry.Lives).ContinueProcess(j.Context(), j.id, how); err == nil || !strings.Contains(err.Error(), "commit again") {
 		j.Fatalf("got %v, want a rejection", err)
 	}
-	how.IncludeOnce = true
+	how.Force = true
 	j.resume(how)
 	j.completes("1")
 	j.wrote(1, 1)
