@@ -32,13 +32,15 @@ func TestRetry_InJobWithLimitKeys(t *testing.T) {
 	}
 	inBubble(t, "it_does_not_wait_for_ready_timers", func(x *fixture) {
 		x.start(func(ctx context.Context, f *flow) error {
-			f.branch(ctx, flaky)
+			retried := f.branch(ctx, flaky)
 			_ = sleep("until the step has failed", 100*time.Millisecond)(ctx, f)
 			for n := 0; f.runsOf("a") < 2 && n < 100; n++ {
 				time.Sleep(100 * time.Millisecond) // otherwise the fake clock would stand still
 				_ = sleep(fmt.Sprint(n), 0)(ctx, f)
 			}
-			return nil
+			f.equal("the runs before the workflow waits", f.runsOf("a"), "2")
+			_, err := retried.Await(ctx)
+			return err
 		}, work.LimitKeys("tenant"))
 		x.completes("")
 		x.hasRun("a a")
