@@ -23,9 +23,15 @@ func (l nodeLog) Claiming(ctx context.Context, request registry.ClaimNextRequest
 	}
 	p := l.workers.contact(id, kinds, l.config.Clock.BootMs(), func(p *poller) {
 		p.polls++
-		p.handlers = &handlers{slices.Clone(request.HandlerVersions), slices.Clone(request.Workflows), request.DerivesKeys}
+		p.handlers = &handlers{slices.Clone(request.HandlerVersions), slices.Clone(request.Workflows), request.Language, request.DerivesKeys}
+		p.awaitsFormat = p.awaitsFormat && request.Language == ""
 	})
 	return func() { l.workers.endPoll(p, l.config.Clock.BootMs()) }
+}
+
+// WithLanguage returns the plain handlers that listed workers with a language have for these kinds.
+func (l nodeLog) WithLanguage(kinds []string) []registry.HandlerVersion {
+	return l.workers.handlersWithLanguage(kinds, l.config.Clock.BootMs())
 }
 
 // Renewed counts the renewal of a lease as contact with its holder.
@@ -48,7 +54,7 @@ func (n *Node) ReportWorker(ctx context.Context, report registry.WorkerReport) e
 	}
 	n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) {
 		p.host, p.version = report.Host, report.Version
-		p.slots, p.hung = report.Slots, report.Hung
+		p.slots, p.hung, p.awaitsFormat = report.Slots, report.Hung, report.AwaitsFormat
 	})
 	return nil
 }
@@ -119,7 +125,7 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		if slices.ContainsFunc(live[id], func(p poller) bool { return p.handlers != nil && !p.handlers.derivesKeys }) {
 			list.Outdated++
 		}
-		bytes += len(w.Name) + len(w.Host) + len(w.Version) + textBytes(w.Kinds)
+		bytes += len(w.Name) + len(w.Host) + len(w.Version) + len(w.Language) + textBytes(w.Kinds)
 		for _, declared := range w.HandlerVersions {
 			bytes += textBytes([]string{declared.Kind})
 		}
@@ -160,6 +166,10 @@ func describeWorker(id workerID, pollers []poller, running map[string]int, calle
 	for _, p := range pollers {
 		w.Host, w.Version, w.Slots = cmp.Or(p.host, w.Host), cmp.Or(p.version, w.Version), w.Slots+uint64(p.slots)
 		w.Hung += uint64(p.hung)
+		w.AwaitsFormat = w.AwaitsFormat || p.awaitsFormat
+		if p.handlers != nil {
+			w.Language = cmp.Or(p.handlers.language, w.Language)
+		}
 		w.Kinds, w.AllKinds = append(w.Kinds, p.kinds...), w.AllKinds || len(p.kinds) == 0
 		if silentMs := nowMs - min(nowMs, p.lastMs); !p.unheard && (w.LastContactMs == nil || silentMs < *w.LastContactMs) {
 			w.LastContactMs = &silentMs

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -33,6 +34,7 @@ type poller struct {
 	kinds         []string
 	host, version string
 	slots, hung   uint32
+	awaitsFormat  bool
 	// handlers comes from the latest claim. It is nil if the worker has only reported itself.
 	handlers *handlers
 	// polls counts the claims in flight.
@@ -48,6 +50,7 @@ type poller struct {
 type handlers struct {
 	versions    []registry.HandlerVersion
 	workflows   []registry.WorkflowHandler
+	language    string
 	derivesKeys bool
 }
 
@@ -93,8 +96,10 @@ func textBytes(texts []string) (bytes int) {
 type workerTable struct {
 	mu      sync.Mutex
 	pollers map[workerID][]*poller
-	count   int
-	bytes   int
+	// withLanguage has, for each kind, the latest caller that has a language and a plain handler for it.
+	withLanguage map[string]*poller
+	count        int
+	bytes        int
 	// completeAtMs is when every live worker will have had time to call and been recorded.
 	completeAtMs uint64
 	nextSweepMs  uint64
@@ -105,6 +110,7 @@ func (t *workerTable) reset(nowMs uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pollers, t.count, t.bytes = make(map[workerID][]*poller), 0, 0
+	t.withLanguage = make(map[string]*poller)
 	t.completeAtMs, t.nextSweepMs = nowMs+workerWindowMs, 0
 }
 
@@ -126,7 +132,29 @@ func (t *workerTable) contact(id workerID, kinds []string, nowMs uint64, update 
 	}
 	p.lastMs = nowMs
 	update(p)
+	for _, kind := range kinds {
+		if p.hasLanguageFor(kind) {
+			t.withLanguage[kind] = p
+		}
+	}
 	return p
+}
+
+func (p *poller) hasLanguageFor(kind string) bool {
+	return p.handlers != nil && p.handlers.language != "" && p.handlers.of(kind).Plain
+}
+
+// handlersWithLanguage returns the plain handler of a recent worker with a language, for each kind that has one.
+func (t *workerTable) handlersWithLanguage(kinds []string, nowMs uint64) (found []registry.HandlerVersion) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, kind := range kinds {
+		// A worker that was rolled back can have the identity of its predecessor.
+		if p := t.withLanguage[kind]; p != nil && p.recent(nowMs) && p.hasLanguageFor(kind) {
+			found = append(found, registry.HandlerVersion{Kind: kind, Version: p.handlers.of(kind).PlainVersion})
+		}
+	}
+	return found
 }
 
 // makeRoom deletes silent workers if the table is full, and reports whether a new entry fits.
@@ -136,6 +164,7 @@ func (t *workerTable) makeRoom(bytes int, nowMs uint64) bool {
 		return fits()
 	}
 	t.nextSweepMs = nowMs + workerSweepMs
+	maps.DeleteFunc(t.withLanguage, func(_ string, p *poller) bool { return !p.recent(nowMs) })
 	for id, pollers := range t.pollers {
 		t.pollers[id] = slices.DeleteFunc(pollers, func(p *poller) bool {
 			if !p.recent(nowMs) {

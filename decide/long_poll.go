@@ -33,13 +33,14 @@ type waitLists map[ability]*list.List
 type ability struct {
 	handlers                 rules.Handlers
 	largeValues, derivesKeys bool
-	withSuspect              string
+	language, withSuspect    string
 }
 
 // claimant is what the worker behind a call can run. It reaches [Waiting.Await] in the context.
 type claimant struct {
 	versions                 []registry.HandlerVersion
 	workflows                []registry.WorkflowHandler
+	language                 string
 	largeValues, derivesKeys bool
 	// withSuspect is the worker's ID if it is running a suspect. It can take another only when that very
 	// one has finished, so it shares its wakeups with no other worker.
@@ -53,7 +54,7 @@ func withClaimant(ctx context.Context, c claimant) context.Context {
 }
 
 func (c *claimant) ability(kind string) ability {
-	return ability{rules.HandlersFor(c.versions, c.workflows, kind), c.largeValues, c.derivesKeys, c.withSuspect}
+	return ability{rules.HandlersFor(c.versions, c.workflows, kind), c.largeValues, c.derivesKeys, c.language, c.withSuspect}
 }
 
 // waiter is one long-polling call.

@@ -50,7 +50,7 @@
 // Jobs and workflows:
 //
 //   - Dispatch order: queue.go, subqueue.go, round_robin.go, started_first.go
-//   - Matching jobs to workers: handler_version*.go, workflow_dispatch.go
+//   - Matching jobs to workers: handler_version*.go, workflow_dispatch.go, journal_dispatch.go
 //   - Completing many jobs in one write: batch_completion.go
 //   - Retries, timeouts and failures: retries_and_timeouts.go, crash_isolation.go,
 //     step_failures.go, failure_handler.go

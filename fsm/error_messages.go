@@ -83,6 +83,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 			return fmt.Sprintf("lock `%s` is held, so only its holder can finish it, with the fence of its lease: stop the holder, or run `holdfast lease release --force %s`",
 				f.ProcessID, rules.ShellWord(f.ProcessID))
 		}
+		if f.Field == fieldLanguage {
+			return fmt.Sprintf("the journal of job `%s` has turns, and this lease was not claimed with their language: release the job to a current worker", f.ProcessID)
+		}
 		if f.Value == nil {
 			return fmt.Sprintf("process `%s` requires the fence of its current lease (fencing token %d) and none was given", f.ProcessID, *f.FencingToken)
 		}

@@ -13,6 +13,8 @@ type demand struct {
 	kinds                                  []string
 	versions                               []registry.HandlerVersion
 	workflows                              []registry.WorkflowHandler
+	language                               string
+	leftTo                                 []registry.HandlerVersion
 	startedFirst, largeValues, derivesKeys bool
 	// noSuspects means that the worker is running a suspect, and takes no other.
 	noSuspects bool
@@ -20,18 +22,21 @@ type demand struct {
 
 // needs is what a process requires of a worker that asks for its kind.
 type needs struct {
-	workflow                                 string
+	workflow, journal, language              string
 	version                                  uint32
 	largeValues, derivedKeys, suspect, begun bool
 }
 
 func (id *lineID) needs() needs {
-	return needs{id.Workflow, id.Version, id.Large, id.DerivedKeys, id.Suspect, id.Begun}
+	return needs{id.Workflow, id.Journal, id.Language, id.Version, id.Large, id.DerivedKeys, id.Suspect, id.Begun}
 }
 
 // meets reports whether the claim may take a process of one of its kinds.
 func (d *demand) meets(kind string, n needs) bool {
 	if n.largeValues && !d.largeValues || n.derivedKeys && !d.derivesKeys || n.suspect && d.noSuspects {
+		return false
+	}
+	if n.journal != "" && n.language != d.language || d.leaves(kind, n) {
 		return false
 	}
 	h := rules.HandlersFor(d.versions, d.workflows, kind)
@@ -44,21 +49,19 @@ func (d *demand) takes(id *lineID) bool {
 	return asksFor(d.kinds)(id.OfKind) && d.meets(id.OfKind, id.needs())
 }
 
-// WithHandlers returns a view whose [View.AnyReady] and [View.AnyUnserved] apply to a [ClaimNextLease]
-// with these HandlerVersions and DerivesKeys.
-func (v View) WithHandlers(versions []registry.HandlerVersion, derivesKeys bool) View {
-	v.versions, v.derivesKeys = &versions, derivesKeys
+// WithHandlers returns a view whose [View.AnyReady] and [View.AnyUnserved] apply to the handlers that
+// a claim declares.
+func (v View) WithHandlers(claim *ClaimNextLease) View {
+	v.claim = claim
 	return v
 }
 
-func (v View) demand(kinds []string) demand {
-	d := demand{kinds: kinds, startedFirst: v.startedFirst, largeValues: v.largeValues && !v.withoutStore, derivesKeys: v.derivesKeys, noSuspects: v.noSuspects}
-	if v.versions != nil {
-		d.versions = *v.versions
+func (v View) demand(kinds []string) (d demand) {
+	if v.claim != nil {
+		d = v.claim.demand()
 	}
-	if v.workflows != nil {
-		d.workflows = *v.workflows
-	}
+	d.kinds, d.startedFirst, d.noSuspects = kinds, v.startedFirst, v.noSuspects
+	d.largeValues = v.largeValues && !v.withoutStore
 	return d
 }
 
@@ -117,7 +120,8 @@ func (p *process) hasSteps() bool {
 // inheritsVersion reports whether the process continues the work of a handler in an earlier generation.
 func (p *process) inheritsVersion() bool { return p.past != nil && p.past.inheritsVersion }
 
-// inheritVersion gives a continued job the version of its previous generation, even if that is 0.
+// inheritVersion gives a continued job the version of its previous generation, even if that is 0, and
+// the mark of its journal.
 func (p *process) inheritVersion(old *process) {
 	p.past.inheritsVersion = !old.takesVersion()
 	if before := old.runs(); before.HandlerVersion > 0 || before.Lenient {
@@ -125,6 +129,9 @@ func (p *process) inheritVersion(old *process) {
 		runs.HandlerVersion, runs.Lenient = before.HandlerVersion, before.Lenient
 		runs.Workflow = old.versionedWorkflow()
 		p.setRuns(runs)
+	}
+	if journal, language := old.journalNeeds(); journal == registry.JournalTurns {
+		p.setJournal(journal, language)
 	}
 }
 

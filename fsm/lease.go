@@ -32,6 +32,8 @@ type lease struct {
 	Bound uint32 `codec:"12,omitempty,format=8"`
 	// TTLMs is that of the last grant or renewal, for a disaster recovery.
 	TTLMs uint64 `codec:"13,omitempty,format=8"`
+	// HasLanguage means that it was granted by a claim with a language, for a plain handler.
+	HasLanguage bool `codec:"14,omitempty,format=8"`
 }
 
 // ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is

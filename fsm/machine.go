@@ -89,10 +89,9 @@ type View struct {
 	nowMs uint64
 	// withoutLocks is set by [View.WithoutLocks].
 	withoutLocks bool
-	// The other fields describe a claim. The lists are pointers, so that views stay comparable.
-	startedFirst, largeValues, withoutStore, derivesKeys, noSuspects bool
-	versions                                                         *[]registry.HandlerVersion
-	workflows                                                        *[]registry.WorkflowHandler
+	// The other fields describe a claim.
+	startedFirst, largeValues, withoutStore, noSuspects bool
+	claim                                               *ClaimNextLease
 }
 
 // Position returns the state's log position, revision and clocks.

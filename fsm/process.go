@@ -324,7 +324,7 @@ func recordSize(r *registry.ProcessRecord) int {
 	for i := range r.Runs.PastLeases {
 		size += 64 + len(r.Runs.PastLeases[i].OwnerID) + len(r.Runs.PastLeases[i].Message)
 	}
-	size += stepFactsSize(&r.Runs) + usageSize(r.Runs.Usage) + len(r.Runs.Successor) + len(r.Runs.Workflow)
+	size += stepFactsSize(&r.Runs) + usageSize(r.Runs.Usage) + len(r.Runs.Successor) + len(r.Runs.Workflow) + len(r.Runs.Language)
 	size += len(r.OnFailure) + failureLinksSize(&r.Runs)
 	if r.Budget != nil {
 		size += amountBytes * len(r.Budget.Amounts)

@@ -162,6 +162,10 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if len(p.events) >= registry.MaxEventsPerProcess && !endsProcess(c.EventType) {
 		return Result{Refusal: tooManyEvents(p)}
 	}
+	marks, refusal := c.marksJournal(p, command)
+	if refusal != nil {
+		return Result{Refusal: refusal}
+	}
 	child := s.readChild(p, c.Effect)
 	if child != nil && (!child.ended() || child.succeeded()) {
 		return refuse(registry.CodeLifeEnded, registry.Fields{ProcessID: child.id, Field: fieldFailedChild})
@@ -181,6 +185,12 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 		PayloadHash:  c.PayloadHash, OutputHash: c.OutputHash,
 	}
 	e.ReplayKey = c.replayKey()
+	if marks {
+		marked := *p
+		marked.setJournal(registry.JournalTurns, p.ran.Language)
+		s.put(p, &marked)
+		p = &marked
+	}
 	result := s.storeEvent(p, e, c.Wake, c.Effect)
 	s.noteSettlement(c, command)
 	if child != nil {

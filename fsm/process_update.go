@@ -224,6 +224,9 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		if c.Lenient {
 			runs := p.runs()
 			runs.Lenient = true
+			if runs.Journal == registry.JournalTrace {
+				runs.Journal = ""
+			}
 			p.setRuns(runs)
 		}
 		return registers || c.NotBefore != nil || c.Lenient, nil

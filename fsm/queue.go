@@ -198,6 +198,17 @@ type ClaimNextLease struct {
 	DerivesKeys     bool                       `codec:"10,omitempty,format=4"`
 	IsolateCrashes  bool                       `codec:"11,omitempty,format=4"`
 	Workflows       []registry.WorkflowHandler `codec:"12,omitempty,format=5"`
+	// Language is that of the request too. LeftTo has the plain handlers of the workers with a language
+	// to which the leader leaves the jobs that have not begun.
+	Language string                    `codec:"13,omitempty,format=8"`
+	LeftTo   []registry.HandlerVersion `codec:"14,omitempty,format=8"`
+}
+
+func (c *ClaimNextLease) demand() demand {
+	return demand{
+		kinds: c.Kinds, versions: c.HandlerVersions, workflows: c.Workflows, language: c.Language, leftTo: c.LeftTo,
+		startedFirst: c.StartedFirst, largeValues: c.LargeValues, derivesKeys: c.DerivesKeys,
+	}
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -222,10 +233,7 @@ const maxClaimedBytes = 1 << 20
 // of its own. It stops early if the records are large.
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
-	asked := demand{
-		kinds: c.Kinds, versions: c.HandlerVersions, workflows: c.Workflows,
-		startedFirst: c.StartedFirst, largeValues: c.LargeValues, derivesKeys: c.DerivesKeys,
-	}
+	asked := c.demand()
 	asked.noSuspects = c.IsolateCrashes && s.queue.suspects[workerOf(&c.Owner, command.Caller.name())] > 0
 	s.lines.markServed(asked)
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
@@ -249,8 +257,12 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		runs := p.runs()
 		runs.Attempts++
 		runs.Workflow, runs.HandlerVersion = asked.handlerFor(old)
+		if runs.Workflow == "" {
+			runs.Language = c.Language
+		}
 		p.setRuns(runs)
 		s.grantLease(&p, command, c.Owner, c.LeaseTokens[len(result.Claims)], c.TTLMs)
+		p.lease.HasLanguage = runs.Language != ""
 		if c.IsolateCrashes {
 			p.isolate()
 			asked.noSuspects = asked.noSuspects || p.runsAsSuspect()

@@ -249,6 +249,10 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 		p.wake()
 	}
 	switch {
+	case c.outdatesJournal(&p):
+		s.recordFailure(&p, *c.Failure, false)
+		p.setJournal(registry.JournalTrace, "")
+		p.wake() // another sort of worker runs the next attempt, so it needs no backoff
 	case c.Failure != nil:
 		s.recordFailure(&p, *c.Failure, !c.Uncounted)
 	case c.NotBefore == (registry.Moment{}):
@@ -261,6 +265,9 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 		p.unstarted = s.Format >= 4
 		if !p.inheritsVersion() {
 			runs.Workflow, runs.HandlerVersion = "", p.lowestVersion()
+		}
+		if runs.Journal == "" {
+			runs.Language = ""
 		}
 		p.setRuns(runs)
 	} else {

@@ -72,19 +72,23 @@ type lineID struct {
 	// sets apart the jobs that only this sort of handler can take.
 	Workflow string `codec:"8,omitempty,format=5"`
 	Begun    bool   `codec:"9,omitempty,format=5"`
+	// Journal sets apart the plain jobs that only a claim with Language can take, which may be "".
+	Journal  string `codec:"10,omitempty,format=8"`
+	Language string `codec:"11,omitempty,format=8"`
 }
 
 func (a *lineID) compare(b *lineID) int {
 	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority), one(a.Large)-one(b.Large),
 		cmp.Compare(a.Version, b.Version), one(a.DerivedKeys)-one(b.DerivedKeys), one(a.Suspect)-one(b.Suspect),
-		cmp.Compare(a.Workflow, b.Workflow), one(a.Begun)-one(b.Begun))
+		cmp.Compare(a.Workflow, b.Workflow), one(a.Begun)-one(b.Begun), cmp.Compare(a.Journal, b.Journal), cmp.Compare(a.Language, b.Language))
 }
 
 func (p *process) lineID(format uint32) lineID {
+	journal, language := p.journalNeeds()
 	return lineID{
 		OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority,
 		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys() || p.requiresHints || len(p.budgets) > 0, Suspect: p.suspect(),
-		Workflow: p.versionedWorkflow(), Begun: format >= rules.WorkflowFormat && p.begun(),
+		Workflow: p.versionedWorkflow(), Begun: format >= rules.WorkflowFormat && p.begun(), Journal: journal, Language: language,
 	}
 }
 

@@ -7,12 +7,6 @@ import (
 
 // This file decides whether a job starts as a workflow, and keeps it with that sort of handler. See spec 17.1.
 
-// WithWorkflows is like [View.WithHandlers] for the Workflows of a [ClaimNextLease].
-func (v View) WithWorkflows(workflows []registry.WorkflowHandler) View {
-	v.workflows = &workflows
-	return v
-}
-
 func (p *process) workflow() string {
 	if p.ran == nil {
 		return ""

@@ -1356,6 +1356,12 @@ func (x ProcessRuns) encode(e *encoder) {
 	}
 	encodeOptional(e, "failure_handler", x.FailureHandler)
 	encodeOptional(e, "failure_of", x.FailureOf)
+	if x.Language != "" {
+		e.str("language", x.Language)
+	}
+	if x.Journal != "" {
+		e.str("journal", x.Journal)
+	}
 	e.close('}')
 }
 
@@ -1380,6 +1386,8 @@ func readProcessRuns(in source) (ProcessRuns, error) {
 		Workflow:       o.optText("workflow"),
 		FailureHandler: optional(o, "failure_handler", readFailureHandler),
 		FailureOf:      optional(o, "failure_of", readFailureLink),
+		Language:       o.optText("language"),
+		Journal:        o.optText("journal"),
 	}, o.done()
 }
 

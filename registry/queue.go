@@ -99,6 +99,9 @@ type ClaimNextRequest struct {
 	IsolateCrashes bool `json:"isolate_crashes,omitempty"`
 	// Workflows has the caller's workflows for some of Kinds, each at most once. See spec 17.1.
 	Workflows []WorkflowHandler `json:"workflows,omitempty"`
+	// Language, such as "go", declares that the caller's plain handlers record turns, as workflows do.
+	// Below storage format 8, the claim fails with Unsupported. See spec A25.
+	Language string `json:"language,omitempty"`
 }
 
 // WorkflowHandler declares that a worker has a workflow for a kind.
@@ -291,7 +294,7 @@ type ProcessRuns struct {
 	// storage format 3.
 	FailureRead bool `codec:"10,omitempty,format=3" form:"failure_read,omitempty"`
 	// HandlerVersion is the version of the handler that started the job, or 0 if it declared none. A job
-	// with a version is replayed strictly, unless an operator has set Lenient. See spec 9.13.
+	// with a version or a Language is replayed strictly, unless an operator has set Lenient. See spec 9.13.
 	HandlerVersion uint32 `codec:"11,omitempty,format=4" form:"handler_version,omitempty"`
 	Lenient        bool   `codec:"12,omitempty,format=4" form:"lenient,omitempty"`
 	// LateCall is set when a late call or the lack of a confirmation wakes the job, until it is
@@ -310,7 +313,22 @@ type ProcessRuns struct {
 	FailureHandler *FailureHandler `codec:"17,omitempty,format=5" form:"failure_handler"`
 	// FailureOf is set if the job handles the failure of another.
 	FailureOf *FailureLink `codec:"18,omitempty,format=5" form:"failure_of"`
+	// Language is the [ClaimNextRequest.Language] of the latest claim of a plain job.
+	Language string `codec:"19,omitempty,format=8" form:"language,omitempty"`
+	// Journal is [JournalTurns], [JournalTrace], or empty if claims with and without a language may
+	// take the job. See spec A25.
+	Journal string `codec:"20,omitempty,format=8" form:"journal,omitempty"`
 }
+
+// The values of [ProcessRuns.Journal].
+const (
+	// JournalTurns marks a plain job for which a claim with a language has recorded a call. Only
+	// claims with that language get the job.
+	JournalTurns = "turns"
+	// JournalTrace marks a plain job that was released with the failure "journal_outdated". Only claims
+	// without a language get the job.
+	JournalTrace = "trace"
+)
 
 // Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full
 // texts.

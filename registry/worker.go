@@ -33,6 +33,9 @@ type WorkerReport struct {
 	Slots uint32 `json:"slots,omitempty"`
 	// Hung counts the handlers that have not returned, although their attempts are over.
 	Hung uint32 `json:"hung,omitempty"`
+	// AwaitsFormat means that the worker claims no plain job, because the cluster's storage format is
+	// too old for [ClaimNextRequest.Language].
+	AwaitsFormat bool `json:"awaits_format,omitempty"`
 }
 
 // WorkerQuery holds the arguments of [Workers.ListWorkers].
@@ -119,4 +122,8 @@ type Worker struct {
 	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`
 	// Workflows has the workflows that they declared, sorted.
 	Workflows []WorkflowHandler `json:"workflows,omitempty"`
+	// Language is the [ClaimNextRequest.Language] that they declared.
+	Language string `json:"language,omitempty"`
+	// AwaitsFormat is the latest [WorkerReport.AwaitsFormat].
+	AwaitsFormat bool `json:"awaits_format,omitempty"`
 }

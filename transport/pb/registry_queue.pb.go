@@ -48,7 +48,9 @@ type ClaimNextRequest struct {
 	// The owner gets at most one process at a time whose last two leases were lost.
 	IsolateCrashes bool `protobuf:"varint,11,opt,name=isolate_crashes,json=isolateCrashes,proto3" json:"isolate_crashes,omitempty"`
 	// The caller's workflows for some of the kinds.
-	Workflows     []*WorkflowHandler `protobuf:"bytes,12,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	Workflows []*WorkflowHandler `protobuf:"bytes,12,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	// The language of the caller's plain handlers, if they record turns. It needs storage format 8.
+	Language      string `protobuf:"bytes,13,opt,name=language,proto3" json:"language,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +167,13 @@ func (x *ClaimNextRequest) GetWorkflows() []*WorkflowHandler {
 		return x.Workflows
 	}
 	return nil
+}
+
+func (x *ClaimNextRequest) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
 }
 
 // ClaimedProcess is one process that ClaimNext leased.
@@ -1418,7 +1427,7 @@ var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xdc\x03\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xf8\x03\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
@@ -1432,7 +1441,8 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\fderives_keys\x18\n" +
 	" \x01(\bR\vderivesKeys\x12'\n" +
 	"\x0fisolate_crashes\x18\v \x01(\bR\x0eisolateCrashes\x12:\n" +
-	"\tworkflows\x18\f \x03(\v2\x1c.holdfast.v1.WorkflowHandlerR\tworkflows\"\xac\x01\n" +
+	"\tworkflows\x18\f \x03(\v2\x1c.holdfast.v1.WorkflowHandlerR\tworkflows\x12\x1a\n" +
+	"\blanguage\x18\r \x01(\tR\blanguage\"\xac\x01\n" +
 	"\x0eClaimedProcess\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +

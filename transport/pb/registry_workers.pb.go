@@ -47,7 +47,11 @@ type Worker struct {
 	// The versions that its latest claims declared.
 	HandlerVersions []*HandlerVersion `protobuf:"bytes,12,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// The workflows that its latest claims declared.
-	Workflows     []*WorkflowHandler `protobuf:"bytes,13,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	Workflows []*WorkflowHandler `protobuf:"bytes,13,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	// The language that its latest claims declared for their plain handlers.
+	Language string `protobuf:"bytes,14,opt,name=language,proto3" json:"language,omitempty"`
+	// It claims no plain job until the cluster has storage format 8.
+	AwaitsFormat  bool `protobuf:"varint,15,opt,name=awaits_format,json=awaitsFormat,proto3" json:"awaits_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -171,6 +175,20 @@ func (x *Worker) GetWorkflows() []*WorkflowHandler {
 		return x.Workflows
 	}
 	return nil
+}
+
+func (x *Worker) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
+}
+
+func (x *Worker) GetAwaitsFormat() bool {
+	if x != nil {
+		return x.AwaitsFormat
+	}
+	return false
 }
 
 // HandlerVersionCount counts the jobs and workers that have one handler version of a kind.
@@ -467,7 +485,9 @@ type ReportWorkerRequest struct {
 	// How many processes the worker can run at once.
 	Slots uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
 	// How many of its handlers have not returned, although their attempts are over.
-	Hung          uint32 `protobuf:"varint,6,opt,name=hung,proto3" json:"hung,omitempty"`
+	Hung uint32 `protobuf:"varint,6,opt,name=hung,proto3" json:"hung,omitempty"`
+	// It claims no plain job until the cluster has storage format 8.
+	AwaitsFormat  bool `protobuf:"varint,7,opt,name=awaits_format,json=awaitsFormat,proto3" json:"awaits_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -544,6 +564,13 @@ func (x *ReportWorkerRequest) GetHung() uint32 {
 	return 0
 }
 
+func (x *ReportWorkerRequest) GetAwaitsFormat() bool {
+	if x != nil {
+		return x.AwaitsFormat
+	}
+	return false
+}
+
 // ReportWorkerResponse is empty.
 type ReportWorkerResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -585,7 +612,7 @@ var File_holdfast_v1_registry_workers_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\n" +
-	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\xd0\x03\n" +
+	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\x91\x04\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -601,7 +628,9 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\flast_poll_ms\x18\v \x01(\x04H\x01R\n" +
 	"lastPollMs\x88\x01\x01\x12F\n" +
 	"\x10handler_versions\x18\f \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersions\x12:\n" +
-	"\tworkflows\x18\r \x03(\v2\x1c.holdfast.v1.WorkflowHandlerR\tworkflowsB\x12\n" +
+	"\tworkflows\x18\r \x03(\v2\x1c.holdfast.v1.WorkflowHandlerR\tworkflows\x12\x1a\n" +
+	"\blanguage\x18\x0e \x01(\tR\blanguage\x12#\n" +
+	"\rawaits_format\x18\x0f \x01(\bR\fawaitsFormatB\x12\n" +
 	"\x10_last_contact_msB\x0f\n" +
 	"\r_last_poll_ms\"\xeb\x01\n" +
 	"\x13HandlerVersionCount\x12\x12\n" +
@@ -629,14 +658,15 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x10handler_versions\x18\a \x03(\v2 .holdfast.v1.HandlerVersionCountR\x0fhandlerVersions\x12&\n" +
 	"\fkind_allowed\x18\b \x01(\bH\x00R\vkindAllowed\x88\x01\x01\x12\x1a\n" +
 	"\boutdated\x18\t \x01(\x04R\boutdatedB\x0f\n" +
-	"\r_kind_allowed\"\xba\x01\n" +
+	"\r_kind_allowed\"\xdf\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
 	"\x05slots\x18\x05 \x01(\rR\x05slots\x12\x12\n" +
-	"\x04hung\x18\x06 \x01(\rR\x04hung\"\x16\n" +
+	"\x04hung\x18\x06 \x01(\rR\x04hung\x12#\n" +
+	"\rawaits_format\x18\a \x01(\bR\fawaitsFormat\"\x16\n" +
 	"\x14ReportWorkerResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (

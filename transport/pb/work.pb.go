@@ -754,7 +754,11 @@ type ProcessRuns struct {
 	// Present once a job with on_failure has failed.
 	FailureHandler *FailureHandler `protobuf:"bytes,17,opt,name=failure_handler,json=failureHandler,proto3" json:"failure_handler,omitempty"`
 	// Present if the job handles the failure of another. Only the cluster sets it.
-	FailureOf     *FailureLink `protobuf:"bytes,18,opt,name=failure_of,json=failureOf,proto3" json:"failure_of,omitempty"`
+	FailureOf *FailureLink `protobuf:"bytes,18,opt,name=failure_of,json=failureOf,proto3" json:"failure_of,omitempty"`
+	// The language that the latest claim of a plain job declared.
+	Language string `protobuf:"bytes,19,opt,name=language,proto3" json:"language,omitempty"`
+	// "turns" if only claims with that language get the job, and "trace" if only those without one do.
+	Journal       string `protobuf:"bytes,20,opt,name=journal,proto3" json:"journal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -913,6 +917,20 @@ func (x *ProcessRuns) GetFailureOf() *FailureLink {
 		return x.FailureOf
 	}
 	return nil
+}
+
+func (x *ProcessRuns) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
+}
+
+func (x *ProcessRuns) GetJournal() string {
+	if x != nil {
+		return x.Journal
+	}
+	return ""
 }
 
 // StepFailure is the latest failed attempt of a step that will be retried.
@@ -2391,7 +2409,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
-	"also_plain\x18\x04 \x01(\bR\talsoPlain\"\xa3\x06\n" +
+	"also_plain\x18\x04 \x01(\bR\talsoPlain\"\xd9\x06\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -2413,7 +2431,9 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\bworkflow\x18\x10 \x01(\tR\bworkflow\x12D\n" +
 	"\x0ffailure_handler\x18\x11 \x01(\v2\x1b.holdfast.v1.FailureHandlerR\x0efailureHandler\x127\n" +
 	"\n" +
-	"failure_of\x18\x12 \x01(\v2\x18.holdfast.v1.FailureLinkR\tfailureOf\"\x80\x01\n" +
+	"failure_of\x18\x12 \x01(\v2\x18.holdfast.v1.FailureLinkR\tfailureOf\x12\x1a\n" +
+	"\blanguage\x18\x13 \x01(\tR\blanguage\x12\x18\n" +
+	"\ajournal\x18\x14 \x01(\tR\ajournal\"\x80\x01\n" +
 	"\vStepFailure\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +

@@ -658,6 +658,7 @@ func fillClaimNextRequest(out *pb.ClaimNextRequest, in *registry.ClaimNextReques
 	out.DerivesKeys = in.DerivesKeys
 	out.IsolateCrashes = in.IsolateCrashes
 	out.Workflows = rows(in.Workflows, fillWorkflowHandler)
+	out.Language = in.Language
 }
 
 func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextRequest {
@@ -676,6 +677,7 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 		DerivesKeys:     m.DerivesKeys,
 		IsolateCrashes:  m.IsolateCrashes,
 		Workflows:       list(d, m.Workflows, "workflows", (*decoder).workflowHandler),
+		Language:        m.Language,
 	}
 }
 
@@ -2994,7 +2996,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil || in.Runs.Successor != "" || in.Runs.Workflow != "" || in.Runs.FailureHandler != nil || in.Runs.FailureOf != nil {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil || in.Runs.Successor != "" || in.Runs.Workflow != "" || in.Runs.FailureHandler != nil || in.Runs.FailureOf != nil || in.Runs.Language != "" || in.Runs.Journal != "" {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
@@ -3135,6 +3137,8 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.Workflow = in.Workflow
 	out.FailureHandler = pointer(in.FailureHandler, failureHandlerToPB)
 	out.FailureOf = pointer(in.FailureOf, failureLinkToPB)
+	out.Language = in.Language
+	out.Journal = in.Journal
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -3160,6 +3164,8 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		Workflow:       m.Workflow,
 		FailureHandler: optional(d, m.FailureHandler, "failure_handler", (*decoder).failureHandler),
 		FailureOf:      optional(d, m.FailureOf, "failure_of", (*decoder).failureLink),
+		Language:       m.Language,
+		Journal:        m.Journal,
 	}
 }
 
@@ -4147,6 +4153,8 @@ func fillWorker(out *pb.Worker, in *registry.Worker) {
 	out.LastPollMs = in.LastPollMs
 	out.HandlerVersions = rows(in.HandlerVersions, fillHandlerVersion)
 	out.Workflows = rows(in.Workflows, fillWorkflowHandler)
+	out.Language = in.Language
+	out.AwaitsFormat = in.AwaitsFormat
 }
 
 func (d *decoder) worker(m *pb.Worker) registry.Worker {
@@ -4167,6 +4175,8 @@ func (d *decoder) worker(m *pb.Worker) registry.Worker {
 		LastPollMs:      m.LastPollMs,
 		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
 		Workflows:       list(d, m.Workflows, "workflows", (*decoder).workflowHandler),
+		Language:        m.Language,
+		AwaitsFormat:    m.AwaitsFormat,
 	}
 }
 
@@ -5142,6 +5152,7 @@ func ClaimNextRequest(request registry.ClaimNextRequest) *pb.ClaimNextRequest {
 	out.DerivesKeys = request.DerivesKeys
 	out.IsolateCrashes = request.IsolateCrashes
 	out.Workflows = rows(request.Workflows, fillWorkflowHandler)
+	out.Language = request.Language
 	return out
 }
 
@@ -5158,6 +5169,7 @@ func ClaimNextArguments(m *pb.ClaimNextRequest) (request registry.ClaimNextReque
 	request.DerivesKeys = m.DerivesKeys
 	request.IsolateCrashes = m.IsolateCrashes
 	request.Workflows = list(d, m.Workflows, "workflows", (*decoder).workflowHandler)
+	request.Language = m.Language
 	return request, d.failure()
 }
 
@@ -6197,6 +6209,7 @@ func ReportWorkerRequest(report registry.WorkerReport) *pb.ReportWorkerRequest {
 	out.Version = report.Version
 	out.Slots = report.Slots
 	out.Hung = report.Hung
+	out.AwaitsFormat = report.AwaitsFormat
 	return out
 }
 
@@ -6208,6 +6221,7 @@ func ReportWorkerArguments(m *pb.ReportWorkerRequest) (report registry.WorkerRep
 	report.Version = m.Version
 	report.Slots = m.Slots
 	report.Hung = m.Hung
+	report.AwaitsFormat = m.AwaitsFormat
 	return report, d.failure()
 }
 

@@ -25,7 +25,15 @@ const (
 	SubmittedKey = "work.submitted:"
 	// NoteKey begins the replay key of an entry that records no call, such as a warning.
 	NoteKey = "work.note:"
+	// TurnsKey begins like the key of a note, because the end of a write belongs to no call.
+	TurnsKey = NoteKey + "turns:"
 )
+
+// MarksJournal reports whether an event is an entry of a call, or ends a write. The state machine
+// depends on it, so it changes only with a format.
+func MarksJournal(eventType, replayKey string) bool {
+	return eventType == EventStep && (!strings.HasPrefix(replayKey, NoteKey) || strings.HasPrefix(replayKey, TurnsKey))
+}
 
 // UnreadSignalsWarning begins the warning of a job that completes with unread signals. The state machine
 // stores it, so it changes only with a format.

@@ -32,7 +32,8 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 			return err
 		}
 	}
-	return cmp.Or(ValidateHandlerVersions("handler_versions", r.HandlerVersions, r.Kinds), ValidateWorkflows("workflows", r.Workflows, r.Kinds))
+	return cmp.Or(ValidateHandlerVersions("handler_versions", r.HandlerVersions, r.Kinds), ValidateWorkflows("workflows", r.Workflows, r.Kinds),
+		ValidateLanguage("language", r.Language))
 }
 
 // The limits on the lists in a request of the job API.

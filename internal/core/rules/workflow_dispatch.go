@@ -13,6 +13,8 @@ import (
 const (
 	// WorkflowFormat is the first storage format with workflows.
 	WorkflowFormat = 5
+	// LanguageFormat is the first in which a claim can declare the language of its plain handlers.
+	LanguageFormat = 8
 
 	workflowCleanupMs = 3_600_000
 	maxLanguageBytes  = 32
@@ -75,13 +77,21 @@ func ValidateWorkflows(field string, workflows []registry.WorkflowHandler, kinds
 	var versions []registry.HandlerVersion
 	for i, declared := range workflows {
 		at := fmt.Sprintf("%s[%d].language", field, i)
-		if len(declared.Language) > maxLanguageBytes {
-			return tooLarge(at, "bytes", maxLanguageBytes, len(declared.Language))
-		}
-		if err := ValidateID(at, declared.Language); err != nil {
+		if err := cmp.Or(ValidateLanguage(at, declared.Language), ValidateID(at, declared.Language)); err != nil {
 			return err
 		}
 		versions = append(versions, registry.HandlerVersion{Kind: declared.Kind, Version: declared.Version})
 	}
 	return ValidateHandlerVersions(field, versions, kinds)
+}
+
+// ValidateLanguage checks a language, which may be empty.
+func ValidateLanguage(field, language string) error {
+	switch {
+	case language == "":
+		return nil
+	case len(language) > maxLanguageBytes:
+		return tooLarge(field, "bytes", maxLanguageBytes, len(language))
+	}
+	return ValidateID(field, language)
 }

@@ -119,6 +119,10 @@ var groups = []group{{
 		cause:  "the replay of a strict job did not make a recorded call, gave an agent a different prompt, or had no time to wait for a native timer; or the calls or arguments of a workflow differed from those in its journal",
 		remedy: "[Raise the version and branch on it, or roll back](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded: it is lenient, it had other arguments or items under another version, or a Python argument has gained fields with defaults",
 	}, {
+		name:   "journal_outdated",
+		cause:  "a worker of release 0.7.0 or earlier began the job, and its journal does not determine the order in which to replay the calls",
+		remedy: "The job uses no attempt, and goes only to workers of 0.7.0: keep one running until such jobs have finished. Or finish the job by the names of its calls, with `holdfast job release --lenient`",
+	}, {
 		name:   "not_deterministic",
 		cause:  "the code of a workflow did I/O, took a lock, started a thread or native timer, was woken from outside, or can never be woken",
 		remedy: "The message names the line. Move that work into a step, and deploy. The job is retried with backoff, without using attempts",

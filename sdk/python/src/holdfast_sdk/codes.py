@@ -24,6 +24,7 @@ __all__ = [
     "INTERRUPTED",
     "INVALID_RESULT",
     "INVALID_STEP",
+    "JOURNAL_OUTDATED",
     "LEASE_EXPIRED",
     "NESTED_TIMEOUTS",
     "NOT_DETERMINISTIC",
@@ -84,6 +85,7 @@ LEASE_EXPIRED: Final = "lease_expired"
 HOLDER_DIED: Final = "holder_died"
 STEP_CHANGED: Final = "step_changed"
 REPLAY_DIVERGED: Final = "replay_diverged"
+JOURNAL_OUTDATED: Final = "journal_outdated"
 NOT_DETERMINISTIC: Final = "not_deterministic"
 REPLAY_RESTARTED: Final = "replay_restarted"
 UNSUPPORTED: Final = "unsupported"

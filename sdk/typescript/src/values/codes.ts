@@ -24,6 +24,7 @@ export const codes = {
   holderDied: "holder_died",
   stepChanged: "step_changed",
   replayDiverged: "replay_diverged",
+  journalOutdated: "journal_outdated",
   notDeterministic: "not_deterministic",
   replayRestarted: "replay_restarted",
   unsupported: "unsupported",
