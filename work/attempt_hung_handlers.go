@@ -63,10 +63,7 @@ func (a *attempt) hang() {
 // noteHung changes the count that the worker reports to the cluster.
 func (w *Worker) noteHung(change int32) {
 	w.hung.Add(change)
-	select {
-	case w.reportDue <- struct{}{}:
-	default:
-	}
+	w.reportSoon()
 }
 
 func (a *attempt) runningSteps() (names []string) {

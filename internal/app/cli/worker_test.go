@@ -50,6 +50,21 @@ func TestWorkerList_ShowsUnservedKinds(t *testing.T) {
 	}
 }
 
+func TestWorkerList_NamesTheWorkersOfAnUpgrade(t *testing.T) {
+	d := newDesk(t)
+	polled, kinds := new(uint64), []string{"order"}
+	workers := []registry.Worker{
+		{Name: "old", Kinds: kinds, LastPollMs: polled},
+		{Name: "unheard", Kinds: kinds},
+		{Name: "workflows", Kinds: kinds, LastPollMs: polled, Workflows: []registry.WorkflowHandler{{Kind: "order", Language: "go", Version: 1}}},
+		{Name: "early", Kinds: kinds, LastPollMs: polled, AwaitsFormat: true},
+	}
+	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{Workers: workers, Total: 4, Complete: true})
+	d.shows(t, "worker list", `no plain jobs until the storage format is raised .*: early$`)
+	workers[3] = registry.Worker{Name: "new", Kinds: kinds, LastPollMs: polled, Language: "go"}
+	d.shows(t, "worker list", `order replaying plain jobs as 0.7.0 did: old$`)
+}
+
 func TestJobStatus_DistinguishesUnfinishedJobs(t *testing.T) {
 	d := newDesk(t)
 	expect := func(status string) {

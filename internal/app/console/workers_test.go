@@ -53,6 +53,10 @@ func TestWorkersAndCutLists(t *testing.T) {
 	b.cells(".workers td.state", "Idle,Busy,Busy,Disconnected,Disconnected,Disconnected,Idle,Unknown")
 	b.see("order: no worker is new enough for 1 job of version 2", "2 jobs of version 2 (workflow)")
 
+	stub("ListWorkers", registry.WorkerList{Complete: true, Workers: []registry.Worker{{Name: "early", AwaitsFormat: true}, {Name: "new", Language: "go"}}})
+	b.open("workers")
+	b.see("No plain jobs until the storage format is raised", "Plain jobs record turns (go)")
+
 	counts := make([]registry.WorkCount, registry.MaxWorkCounts)
 	for i := range counts {
 		counts[i] = registry.WorkCount{Kind: fmt.Sprint("k", i), Running: 1}

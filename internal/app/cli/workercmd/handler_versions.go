@@ -2,6 +2,7 @@ package workercmd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
@@ -32,6 +33,25 @@ func kindsOf(w *registry.Worker) string {
 		kinds = append(kinds, kind)
 	}
 	return strings.Join(kinds, ", ")
+}
+
+// upgradeLines names the workers that an upgrade has yet to reach or to start.
+func upgradeLines(t *ui.Table, workers []registry.Worker) {
+	var waiting, old []string
+	for _, w := range workers {
+		hasPlain := slices.ContainsFunc(w.Kinds, func(kind string) bool { return rules.HandlersFor(nil, w.Workflows, kind).Plain })
+		if w.AwaitsFormat {
+			waiting = append(waiting, w.Name)
+		} else if w.Language == "" && w.LastPollMs != nil && hasPlain {
+			old = append(old, w.Name)
+		}
+	}
+	if len(waiting) > 0 {
+		t.Line(ui.OneLine("no plain jobs until the storage format is raised (upgrade the nodes, then the format, then the workers): " + ui.List(waiting, uint64(len(waiting)), ui.MaxListed)))
+	}
+	if len(old) > 0 && slices.ContainsFunc(workers, func(w registry.Worker) bool { return w.Language != "" }) {
+		t.Line(ui.OneLine("replaying plain jobs as 0.7.0 did: " + ui.List(old, uint64(len(old)), ui.MaxListed)))
+	}
 }
 
 func (g *group) versionRows(t *ui.Table, counts []registry.HandlerVersionCount) {

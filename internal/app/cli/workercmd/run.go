@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -181,6 +182,6 @@ func (g *group) runWorker(ctx context.Context, f *workerFlags, kind string, comm
 		defer context.AfterFunc(ctx, func() {
 			logger.Info("draining; a second signal ends the worker at once", "timeout", f.drain)
 		})()
-		return w.Run(ctx)
+		return w.Run(jobs.WithoutCalls(ctx))
 	})
 }

@@ -41,6 +41,9 @@ report neither their capacity nor their version, and may be silent for a minute 
 a job. A hung handler has not returned although its attempt is over. Restart a worker that has some:
 it gives only a limited number of their slots to other jobs.
 
+During an upgrade, lines below the table name the workers that wait for the storage format, and those
+that still replay plain jobs as 0.7.0 did.
+
 A second table counts the jobs and workers of each handler version, for the kinds that have versions:
 
   UNFINISHED    jobs that still need the code for this version
@@ -91,6 +94,7 @@ func workerRows(t *ui.Table, list *registry.WorkerList) {
 	if uint64(len(list.Workers)) < list.Total {
 		t.Line(fmt.Sprintf("showing %d of %d workers: narrow the list with --kind", len(list.Workers), list.Total))
 	}
+	upgradeLines(t, list.Workers)
 	if !list.Complete {
 		t.Line(jobtext.IncompleteText)
 	}

@@ -112,6 +112,8 @@ function row(worker) {
     h('td', { class: 'state' },
       h('svg', { class: `mark ${marks[state] ?? ''}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, gone ? h('path', { d: 'M3.5 8h9' }) : h('circle', { cx: 8, cy: 8, r: 4.5 })), state),
     h('td', { class: 'told' }, all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind)), declared(worker, kind)]),
+      worker.awaits_format && h('p', { class: 'alarm' }, 'No plain jobs until the storage format is raised: upgrade the nodes, then the format, then the workers'),
+      worker.language && h('p', {}, `Plain jobs record turns (${short(worker.language)})`),
       hung > 0 && h('p', { class: 'alarm' }, `${count(hung, 'hung handler')}: read its log, and restart it`)),
     h('td', { class: 'slots' }, gone ? running > 0 && `holds ${number(running)}` : used),
     h('td', { class: 'host' }, host ? short(host) : 'unknown'),
