@@ -183,6 +183,7 @@ func TestPreviousRelease_NodeServesTodaysClients(t *testing.T) {
 	t.Run("SubmitAll", func(t *testing.T) { checkSubmitAll(t, n.Client) })
 	t.Run("CLI", func(t *testing.T) { checkTodaysCLI(t, n, released) })
 	t.Run("steps", func(t *testing.T) { runNamedSteps(t, n.Client) })
+	t.Run("workers", func(t *testing.T) { checkWorkersWait(t, n) })
 }
 
 func checkSubmitAll(t *testing.T, c *client.Client) {
@@ -324,7 +325,7 @@ func answerAQuestion(t *testing.T, c *client.Client, addr, released string) {
 	}
 }
 
-// runNamedSteps runs a job with a retry, a recorded failure and a timer, and replays it.
+// runNamedSteps runs a workflow with a retry, a recorded failure and a timer, and replays it.
 func runNamedSteps(t *testing.T, c *client.Client) {
 	const id = "named-steps"
 	var mu sync.Mutex
@@ -335,7 +336,7 @@ func runNamedSteps(t *testing.T, c *client.Client) {
 		keys[step] = append(keys[step], work.IdempotencyKey(ctx))
 		return len(keys[step])
 	}
-	runHandler(t, c, id, func(ctx context.Context, run *work.Run, _ any) (string, error) {
+	workflow := func(ctx context.Context, run *work.Run, _ any) (string, error) {
 		_, err := work.Do(ctx, run, "card", func(ctx context.Context) (string, error) {
 			ran(ctx, "card")
 			return "", work.Fail("declined", errors.New("no funds"))
@@ -359,7 +360,9 @@ func runNamedSteps(t *testing.T, c *client.Client) {
 		// A slow worker may find the timer due already, so only this wait guarantees a replay.
 		_, err = work.OnSignal[bool](ctx, run, "shipped").Await(ctx)
 		return declined.Code + ", " + declined.Message + ", " + receipt, err
-	})
+	}
+	submitJob(t, c, id, id)
+	runWorker(t, c, func(w *work.Worker) { work.HandleWorkflow(w, id, workflow) }, work.WithDrainTimeout(0))
 	awaitSuspension(t, c, id)
 	noError(t, work.Signal(t.Context(), c, id, "shipped", true))
 	if got, want := awaitResult[string](t, c, id), "declined, no funds, receipt"; got != want {

@@ -183,6 +183,7 @@ func testJobCommandsWithLocks(t *testing.T, s *lockScene) {
 		"history":   {"LOCK", "LOCK --output json"},
 		"list":      nil,
 		"logs":      {"LOCK", "LOCK --follow"},
+		"outdated":  nil,
 		"questions": {"LOCK"},
 		"release":   {"LOCK", "LOCK --held", "LOCK --lenient"},
 		"restart":   {"LOCK", "LOCK --dry-run"},

@@ -73,3 +73,16 @@ func TestADivergedJobShowsWhatToDo(t *testing.T) {
 	b.fine()
 	b.accessible()
 }
+
+func TestAnOutdatedJobShowsWhatToDo(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
+	defer b.fine()
+	s.submit(t, "order", "order-17")
+	claims, err := s.ClaimNext(t.Context(), registry.ClaimNextRequest{Owner: worker, TTLMs: 60_000, Limit: 1, Start: true, Kinds: []string{"order"}, Language: "go"})
+	check(t, err)
+	check(t, s.ReleaseForRetry(t.Context(), completion(claims[0]), registry.Retry{Failure: &registry.RunFailure{Code: "journal_outdated"}, Uncounted: true}))
+	b.open("process?id=order-17")
+	b.see("Only a worker of 0.7.0 can replay this job", "holdfast job release --lenient order-17")
+}

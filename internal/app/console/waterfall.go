@@ -44,7 +44,7 @@ const (
 	stateInterrupted = "interrupted"
 )
 
-// unnamedInputs has the names and types of the rows for a workflow's inputs that belong to no call.
+// unnamedInputs has the names and types of the rows for the inputs of turns that belong to no call.
 var unnamedInputs = map[journal.Path]struct{ name, typ string }{
 	journal.ScopeSleep:    {"sleep", "timer"},
 	journal.ScopeTimeout:  {"timeout", "timer"},

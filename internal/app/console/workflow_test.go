@@ -49,7 +49,7 @@ func TestRunView_Workflow(t *testing.T) {
 	for row, text := range map[string]string{
 		"timeout, timer":           "Timer work.timeout/2.0 fired",
 		"hotel, step, interrupted": "its function had started",
-		"continue":                 "The workflow was continued",
+		"continue":                 "The job was continued",
 		"cancellation":             "plans have changed",
 	} {
 		b.clickRow(row)

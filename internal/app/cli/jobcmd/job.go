@@ -26,15 +26,15 @@ func Job(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	g := &group{term, conn, jobtext.Printer{Term: term}}
 	return cmdline.Noun("job", "Submit, signal, inspect, cancel and repair jobs",
 		`A job is a process that was submitted through the job API or created by a cron schedule.
-Except for submit, signal, questions, answer, logs, value, budget and check, these commands are shared
-with "holdfast process" and do not distinguish jobs from other processes: lists and filters match both.
+Except for submit, signal, questions, answer, logs, value, budget, check and outdated, these commands are
+shared with "holdfast process" and do not distinguish jobs from other processes: lists and filters match both.
 Only locks are left out: see "holdfast lock".`,
 		`  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job list --stuck
   holdfast job history order-17
   holdfast job logs -f order-17
   holdfast job continue order-17`,
-		append(Shared(g.term, g.conn, cmdline.JobSubject), submitcmd.Submit(g.term, g.conn), g.jobSignal(), g.jobQuestions(), g.jobAnswer(), g.jobLogs(), g.jobValue(), g.jobBudget(), g.jobCheck())...)
+		append(Shared(g.term, g.conn, cmdline.JobSubject), submitcmd.Submit(g.term, g.conn), g.jobSignal(), g.jobQuestions(), g.jobAnswer(), g.jobLogs(), g.jobValue(), g.jobBudget(), g.jobCheck(), g.jobOutdated())...)
 }
 
 // Shared returns the subcommands that "job" and "process" have in common.
@@ -62,8 +62,8 @@ func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 usage and budgets, and its output once it has finished. Of a large input or result it shows only
 the size, the hash and the command that prints it.
 
-For a workflow or a {job} with an error, it also reads the journal, except with --output json. It
-counts the items of each outermost map by the calls that they have recorded, and ends with the
+For a {job} that records turns or has an error, it also reads the journal, except with --output json.
+It counts the items of each outermost map by the calls that they have recorded, and ends with the
 error's traceback.
 
 ` + statusHelp,

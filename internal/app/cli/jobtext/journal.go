@@ -39,8 +39,8 @@ func (p Printer) Details(ctx context.Context, s remote.Server, r registry.Proces
 
 // readJournal returns the entries of a job's calls, without their values, and its tracebacks.
 func readJournal(ctx context.Context, s remote.Server, r *registry.ProcessRecord, timeout time.Duration) (entries []*journal.Entry, _ error) {
-	// The read downloads every result, and the journal of a plain job without an error rarely adds anything.
-	if !isJob(r) || r.Runs.Workflow == "" && rules.FailureCode(r) == "" {
+	// The read downloads every result, and the journal of a job with neither turns nor an error rarely adds anything.
+	if !IsJob(r) || !rules.HasTurns(r) && rules.FailureCode(r) == "" {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

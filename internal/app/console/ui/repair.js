@@ -6,7 +6,7 @@ import { ask, rejection } from './ask.js'
 import { field, h, update } from './dom.js'
 import { processAddress } from './links.js'
 import { fromField, shellOperand, short, spaced, toField } from './text.js'
-import { count, failure, firstFew, noun, number, within } from './words.js'
+import { count, failure, firstFew, hasTurns, noun, number, within } from './words.js'
 
 /**
  * @typedef {import('./history.js').History} History
@@ -61,7 +61,7 @@ function continuationOf(values) {
 const callName = (path, { titles }) => titles.has(path) ? `${short(titles.get(path))} (${short(path)})` : short(path)
 
 /**
- * Offers the failures outside a workflow's verdict. The preview cannot supply them, since it may be rejected until one is ticked.
+ * Offers the failures outside a job's verdict. The preview cannot supply them, since it may be rejected until one is ticked.
  * @param {ProcessRecord} record
  * @param {History} history
  */
@@ -193,7 +193,7 @@ export function repair(record, history) {
     another.toggleAttribute('hidden', select.value !== 'copy')
     override.replaceChildren() // an override is for one rejection
   }
-  if (record.runs?.workflow) {
+  if (hasTurns(record)) {
     // A long history may still be loading.
     Promise.allSettled([history.more && history.reading]).then(() => reruns.append(handledFailures(record, history), rerunField()))
   }

@@ -3,7 +3,7 @@
 
 import { h } from './dom.js'
 import { shellOperand, short } from './text.js'
-import { failing, firstFew } from './words.js'
+import { failing, firstFew, hasTurns } from './words.js'
 
 /**
  * A failure has only a code and a message, so the two calls are taken from the message, as the Go worker,
@@ -45,12 +45,17 @@ export function replayAdvice(record, history) {
   const { await_output: output } = record.status
   // A job with causes has the code of one of them, which may be a child.
   const { code, message = '' } = (output ? !output.raw?.causes && output : failing(record).attempt) || {}
+  if (record.runs?.journal === 'trace' && !output && !['replay_diverged', 'replay_restarted'].includes(code)) {
+    return advice('Only a worker of 0.7.0 can replay this job',
+      h('p', {}, 'Keep one running until the job has finished.'),
+      h('p', {}, 'Or let a newer worker finish the job by the names of its calls, which may repeat or skip effects: ', command('release --lenient')))
+  }
   if (code === 'replay_restarted' && !output) {
     return advice('The replay keeps restarting',
       h('p', {}, 'The handler’s own timeouts keep firing during its replay. Move delays into steps, lengthen the timeouts, or reduce the load on the worker.'))
   }
   const retrying = failing(record).attempt && !record.runs.cancellation && !['replay_diverged', 'not_deterministic'].includes(code)
-  if (retrying && record.runs.workflow && history.failures.size > 0) {
+  if (retrying && hasTurns(record) && history.failures.size > 0) {
     const names = history.recordedFailures().map(({ name }) => name)
     return advice('Retries do not run recorded failures again',
       h('p', {}, `Recorded failures: ${short(firstFew(names), 300)}.`),
@@ -60,7 +65,7 @@ export function replayAdvice(record, history) {
   const remedies = output
     ? [['This job runs at most once, so it is not retried. Branch on its version so that it makes the recorded calls, or roll back. Then run ', command('continue --include-once')]]
     : [
-        record.runs?.workflow && 'If the error says what to do, follow that first.',
+        hasTurns(record) && 'If the error says what to do, follow that first.',
         'Raise the handler’s version and branch on the job’s version, so that this job makes its recorded calls, or roll back. The job then recovers by itself.',
         ['Or let it take the new path, which may repeat or skip effects: ', command('release --lenient')],
         ['If it has undone its work, as with a refund, and every undo has succeeded, instead run ', command('cancel --force'), ' and then ', command('restart')],

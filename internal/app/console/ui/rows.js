@@ -105,8 +105,8 @@ export function lineTold({ kind, name, error, attempts, due_ms: due, question, o
     case 'released': return { text: ['Step ', named, ' ran without an outcome'] }
     case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due, now())}` }
     case 'fired': return { text: ['Timer ', named, ' fired'] }
-    case 'canceled': return { text: 'The workflow received its cancellation', detail: shown }
-    case 'continued': return { text: 'The workflow was continued' }
+    case 'canceled': return { text: 'The job received its cancellation', detail: shown }
+    case 'continued': return { text: 'The job was continued' }
     case 'listen': return { text: [named, ' started waiting for a signal'] }
     case 'signal': return { text: ['Signal ', named], detail: shown }
     case 'received': return { text: [named, ` consumed signal ${ordinal}`] }

@@ -125,6 +125,9 @@ export const failing = ({ view, runs = {} }) => ({
 // noun is "job" for a process that has a journal, and "process" for any other.
 export const noun = (record) => record.event_types?.some(({ name }) => name === 'work.step') ? 'job' : 'process'
 
+// See rules.HasTurns.
+export const hasTurns = ({ runs }) => Boolean(runs?.workflow) || runs?.journal === 'turns'
+
 // cleanupMs is the cleanup timeout, which is an hour for a workflow that has none. See rules.CleanupMs.
 export const cleanupMs = ({ runs, policy }) => policy?.cleanup_ms || (runs?.workflow ? 3_600_000 : 0)
 
