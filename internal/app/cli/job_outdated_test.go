@@ -73,7 +73,7 @@ func TestJobOutdated(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.job("fresh")
-	d.shows(t, "job get released", `what to do keep one worker of 0.7.0 .* job release --lenient released`)
+	d.shows(t, "job get released", `what to do if a deploy .* job release released". Otherwise, keep one worker of 0.7.0 .* job release --lenient released`)
 	if output := d.sees("job get marked", "language go"); strings.Contains(output, "handler version") {
 		t.Errorf("a job without a version shows one:\n%s", output)
 	}
@@ -81,7 +81,7 @@ func TestJobOutdated(t *testing.T) {
 	reads := &journalReads{desk: d}
 	d.server = reads
 	got := d.run("job", "outdated")
-	want := `ID KIND STATE ITS JOURNAL HAS nested order running a call inside the step "ship" released order running calls whose order a newer worker could not restore`
+	want := `ID KIND STATE ITS JOURNAL HAS nested order running a call inside the step "ship" released order running calls that a newer worker has failed to replay`
 	if got.code != 8 || strings.Join(strings.Fields(got.stdout), " ") != want || !strings.Contains(got.stderr, "job release --lenient ID") {
 		t.Errorf("got %+v", got)
 	}

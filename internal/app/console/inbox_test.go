@@ -15,6 +15,9 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -373,15 +376,14 @@ func testInboxPages(t *testing.T, in *inbox) {
 	in.await("the rest is shown", `[...document.querySelectorAll('.question .hint a')].map((link) => link.text).join() === 'page-25'`)
 }
 
-// testOpenQuestions uses work.Ask, whose questions are stored differently and have no prompt.
+// testOpenQuestions has a question of 0.7.0's work.Ask, which is stored differently and has no prompt.
 func testOpenQuestions(t *testing.T, s *site, b *browser) {
-	s.runWorker(t, func(w *work.Worker) {
-		work.Handle(w, "publish", func(ctx context.Context, run *work.Run, _ any) (uint64, error) {
-			//lint:ignore SA1019 Its questions are stored differently.
-			return work.Ask[uint64](ctx, run, "which", 24*time.Hour+time.Minute, func(context.Context, uint64) error { return nil })
-		})
-	})
 	s.submit(t, "publish", "publish-1")
+	claim, untilMs := s.next(t, "publish"), uint64(time.Now().Add(24*time.Hour+time.Minute).UnixMilli())
+	record(t, s, "publish-1",
+		journal.Entry{Kind: journal.KindCounted, Name: rules.QuestionStep + "which", N: 1, Value: registry.JSON("7")},
+		journal.Entry{Kind: journal.KindCounted, Name: rules.AskedStep + "7", N: 1, Value: registry.JSON(fmt.Sprint(untilMs))})
+	check(t, s.Park(t.Context(), completion(claim), registry.Parking{Until: registry.Moment{AtMs: untilMs}, Questions: []string{"which"}}))
 	b.open("process?id=publish-1")
 	b.await("the deadline has a date and a zone", `/Expires in (1 day|23 h 59 min)\s+\w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.questions').innerText)`)
 	b.await("so has the summary", `/waiting for an answer to which until \w+ \d+, \d{4}, [\d:]{8} UTC/i.test(document.querySelector('.lead').innerText)`)
@@ -391,6 +393,10 @@ func testOpenQuestions(t *testing.T, s *site, b *browser) {
 	b.see("not valid JSON")
 	b.typeInto("[name=json]", "18446744073709551615")
 	b.click("Send answer")
-	b.await("the job returns the exact answer", `document.querySelector('.row-details').innerText.includes('18446744073709551615')`)
 	b.hear("treeitem", "which, question, completed")
+	events, err := jobs.ReadEvents(t.Context(), s, "publish-1", 0)
+	check(t, err)
+	if answer := journal.Parse(&events[len(events)-1]).Answer(); string(answer) != "18446744073709551615" {
+		t.Errorf("the stored answer is %s", answer)
+	}
 }

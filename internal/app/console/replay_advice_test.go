@@ -84,5 +84,5 @@ func TestAnOutdatedJobShowsWhatToDo(t *testing.T) {
 	check(t, err)
 	check(t, s.ReleaseForRetry(t.Context(), completion(claims[0]), registry.Retry{Failure: &registry.RunFailure{Code: "journal_outdated"}, Uncounted: true}))
 	b.open("process?id=order-17")
-	b.see("Only a worker of 0.7.0 can replay this job", "holdfast job release --lenient order-17")
+	b.see("Only a worker of 0.7.0 can replay this job", "holdfast job release order-17", "holdfast job release --lenient order-17")
 }

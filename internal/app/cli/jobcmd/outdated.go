@@ -111,7 +111,7 @@ func whyOutdated(ctx context.Context, s remote.Server, r *registry.ProcessRecord
 	}
 	reason := journal.Load(events).Unadoptable(journal.LastContinue(r))
 	if r.Runs.Journal == registry.JournalTrace {
-		reason = cmp.Or(reason, "calls whose order a newer worker could not restore")
+		reason = cmp.Or(reason, "calls that a newer worker has failed to replay")
 	}
 	return reason, err
 }

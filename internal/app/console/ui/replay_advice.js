@@ -47,7 +47,7 @@ export function replayAdvice(record, history) {
   const { code, message = '' } = (output ? !output.raw?.causes && output : failing(record).attempt) || {}
   if (record.runs?.journal === 'trace' && !output && !['replay_diverged', 'replay_restarted'].includes(code)) {
     return advice('Only a worker of 0.7.0 can replay this job',
-      h('p', {}, 'Keep one running until the job has finished.'),
+      h('p', {}, 'If a deploy has changed the handler’s calls, correct the code and run ', command('release'), '. Otherwise, keep one such worker running until the job has finished.'),
       h('p', {}, 'Or let a newer worker finish the job by the names of its calls, which may repeat or skip effects: ', command('release --lenient')))
   }
   if (code === 'replay_restarted' && !output) {
