@@ -56,7 +56,7 @@ func (w *Worker) followRequests(ctx context.Context, a *attempt, finished <-chan
 	if streams || awaits {
 		watching.Go(func() { w.watchCancelRequests(ctx, watcher, awaiter, a) })
 	}
-	for wait := interval - w.longestFollowDelay(a.Kind()); retry.Sleep(ctx, wait); wait = interval {
+	for wait := interval - w.longestFollowDelay(); retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, a); err != nil && ctx.Err() == nil {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", a.Granted.ProcessID, "error", err)
 		}
@@ -92,9 +92,6 @@ func (a *attempt) NoteCancelRequest(event *registry.ProcessEvent) {
 		a.ended = a.ended || rules.ForcedCancel(event.ProcessID, event.ReplayKey)
 	})
 }
-
-// cleansUp reports whether the job was submitted with [CleanupTimeout].
-func (a *attempt) cleansUp() bool { return a.Process.Policy.CleanupMs > 0 }
 
 // checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.
 func (w *Worker) checkRequests(ctx context.Context, a *attempt) error {
@@ -155,9 +152,9 @@ func cancelReason(event registry.ProcessEvent) *string {
 func (w *Worker) maxPostponement() time.Duration { return w.leaseTTL / 30 }
 
 // longestFollowDelay is how much of the first polling interval may pass before followRequests is called.
-func (w *Worker) longestFollowDelay(kind string) time.Duration {
+func (w *Worker) longestFollowDelay() time.Duration {
 	delay := w.followDelay()
-	if delay == 0 || w.workflows[kind] == nil {
+	if delay == 0 {
 		return delay
 	}
 	return min(delay+w.maxPostponement(), w.leaseTTL/3)

@@ -15,7 +15,7 @@ type future struct {
 
 	// engine has created the future, and keeps its state in wait.
 	engine  engine
-	wait    any
+	wait    *workflowFuture
 	childID string
 
 	// A future without an engine has failed with err, or is a group that has nothing to wait for.

@@ -5,38 +5,25 @@ import (
 	"runtime"
 )
 
-// A function that ignores its context argument, and uses the one that it has captured, would give
-// its inner steps the wrong scope. The compiler cannot see that mistake, but the stack can: the two
-// functions below leave a mark on it.
-
+// A step's function may ignore its context argument, and use the one that it has captured. The compiler
+// cannot see that mistake, but the stack can: markStep leaves a mark on it.
+//
 //go:noinline
 func markStep(fn func()) { fn() }
 
-//go:noinline
-func markHandler(fn func()) { fn() }
-
-// stack describes the calling goroutine.
-type stack struct {
-	// steps counts the step functions that it is inside of.
-	steps int
-	// handler reports that it is the goroutine on which the handler was called.
-	handler bool
-}
-
-func inspectStack() (s stack) {
-	step, handler := reflect.ValueOf(markStep).Pointer(), reflect.ValueOf(markHandler).Pointer()
-	var pcs [64]uintptr
-	for skip, n := 0, len(pcs); n == len(pcs); skip += n {
-		n = runtime.Callers(skip, pcs[:])
-		for _, pc := range pcs[:n] {
-			if f := runtime.FuncForPC(pc - 1); f != nil && f.Entry() == step {
-				s.steps++
-			} else if f != nil && f.Entry() == handler {
-				s.handler = true
+// inStep reports whether the calling goroutine is inside the function of a step.
+func inStep() bool {
+	mark := reflect.ValueOf(markStep).Pointer()
+	var callers [64]uintptr
+	for skip, n := 0, len(callers); n == len(callers); skip += n {
+		n = runtime.Callers(skip, callers[:])
+		for _, address := range callers[:n] {
+			if f := runtime.FuncForPC(address - 1); f != nil && f.Entry() == mark {
+				return true
 			}
 		}
 	}
-	return s
+	return false
 }
 
 // growStack gives a new goroutine the stack that an attempt needs. Growing it later, in two steps and with

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,13 +20,11 @@ func TestReplay_ReportsStepsThatWouldRunAgain(t *testing.T) {
 				case "nap":
 					err = s.nap(ctx)
 				case "retried":
-					_, err = work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) {
-						return nil, errors.Join(s.do(ctx, "inner", nil), work.Retry(time.Hour, nil))
-					})
+					err = s.do(ctx, name, work.Retry(time.Hour, nil))
 				case "a as int":
 					_, err = work.Do(ctx, s.run, "a", func(context.Context) (int, error) { return s.note(name), nil })
 				case "guarded":
-					if version, _ := work.Version(ctx, s.run, "change", 1); version == 1 {
+					if s.run.HandlerVersion() == 1 {
 						err = s.do(ctx, name, nil)
 					}
 				default:
@@ -45,23 +44,23 @@ func TestReplay_ReportsStepsThatWouldRunAgain(t *testing.T) {
 		name    string
 		history []byte
 		handler scenarioHandler
-		// want lists the repeated, unused and next steps, and whether there is a problem.
-		want string
+		// problem is part of the report's error, or empty if the handler fits.
+		problem string
 	}{
-		{"the same code", completed, steps("a", "nap", "b", "c"), "[] [] [] false"},
-		{"another order", completed, steps("c", "b", "a", "nap"), "[] [] [] false"},
-		{"two renamed steps", completed, steps("A", "nap", "b", "C"), "[A C] [a c] [] true"},
-		{"a guarded new step", completed, steps("a", "guarded", "nap", "b", "c"), "[] [] [] false"},
-		{"another type", completed, steps("a as int"), "[] [b c nap] [] true"},
-		{"a step that resumes", retrying, steps("a", "b", "retried"), "[] [] [] false"},
-		{"a new step in the past", retrying, steps("a", "new", "b", "retried"), "[new] [] [] true"},
-		{"a new step in the future", retrying, steps("a", "b", "retried", "new"), "[] [] [] false"},
+		{"the same code", completed, steps("a", "nap", "b", "c"), ""},
+		{"another order", completed, steps("c", "b", "a", "nap"), "expected step 'a' in turn 0, but found step 'c'"},
+		{"a renamed step", completed, steps("a", "nap", "b", "C"), "but found step 'C'"},
+		{"a guarded new step", completed, steps("a", "guarded", "nap", "b", "c"), ""},
+		{"another type", completed, steps("a as int"), work.FailureStepChanged},
+		{"a step that resumes", retrying, steps("a", "b", "retried"), ""},
+		{"a new step in the past", retrying, steps("a", "new", "b", "retried"), "but found step 'new'"},
+		{"a new step in the future", retrying, steps("a", "b", "retried", "new"), ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s := &scenario{T: t}
-			r := worktest.Replay(t, test.history, s.setup(test.handler))
-			if got := fmt.Sprint(r.Repeated, r.Unused, r.Next, r.Err() != nil); got != test.want {
-				t.Errorf("%s, want %s: %v", got, test.want, r.Err())
+			err := worktest.Replay(t, test.history, s.setup(test.handler)).Err()
+			if (err == nil) != (test.problem == "") || !strings.Contains(fmt.Sprint(err), test.problem) {
+				t.Errorf("got %v, want %q", err, test.problem)
 			}
 			s.did("")
 		})
@@ -70,10 +69,10 @@ func TestReplay_ReportsStepsThatWouldRunAgain(t *testing.T) {
 
 func TestReplay_StopsWhereTheJobWouldResume(t *testing.T) {
 	handler := func(ctx context.Context, s script) (any, error) {
-		if _, err := s.step(ctx, "a", "a", nil); err != nil || !s.deployed.Load() {
+		if err := s.do(ctx, "a", nil); err != nil || !s.deployed.Load() {
 			return nil, errors.Join(err, errBusy)
 		}
-		return s.step(ctx, "b", "b", nil)
+		return nil, s.do(ctx, "b", nil)
 	}
 	var history []byte
 	play(t, handler, func(s *scenario) { s.fails(work.FailureHandler, "busy"); history = s.history() }, work.Attempts(1))
@@ -82,7 +81,7 @@ func TestReplay_StopsWhereTheJobWouldResume(t *testing.T) {
 		t.Errorf("the recorded failure is a problem: %+v", r)
 	}
 	s.deployed.Store(true)
-	if r := worktest.Replay(t, history, s.setup(handler)); r.Err() != nil || fmt.Sprint(r.Next) != "[b]" {
+	if r := worktest.Replay(t, history, s.setup(handler)); r.Err() != nil || !errors.Is(r.Returned, work.ErrWaiting) {
 		t.Errorf("%+v", r)
 	}
 	s.did("")

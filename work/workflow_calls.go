@@ -184,6 +184,27 @@ func (h *workflowHost) spawn(ctx context.Context, name, kind string, input any, 
 	return f
 }
 
+func (h *workflowHost) branch(ctx context.Context, fn func() (any, error)) future {
+	w, err := h.enterWorkflow(ctx)
+	if err != nil {
+		return future{err: err}
+	}
+	var value any
+	branch := w.Go(ctx, func() (err error) {
+		value, err = fn()
+		return err
+	})
+	return newWorkflowFuture(h, branch, func() (any, error) { return value, branch.Err })
+}
+
+func (h *workflowHost) withTimeout(ctx context.Context, name string, d time.Duration) (t timeout, err error) {
+	w, err := h.enterWorkflow(ctx)
+	if err == nil {
+		t.ctx, t.cancel = w.WithTimeout(ctx, scopeOf(ctx).path.Child(name), d)
+	}
+	return t, err
+}
+
 func (h *workflowHost) runMap(ctx context.Context, name string, count, limit int, itemAt func(int) mapCall) error {
 	w, err := h.enterWorkflow(ctx)
 	if err != nil {

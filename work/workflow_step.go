@@ -41,7 +41,7 @@ func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
 
 func (h *workflowHost) optionsOf(step stepCall) *stepOptions {
 	o := step.options(&h.attempt.Process)
-	o.Jitter = true
+	o.Jitter = o.Jitter || h.plain == nil
 	return o
 }
 
@@ -86,7 +86,7 @@ func (s *workflowStep) Run(ctx context.Context, cancel context.CancelCauseFunc) 
 // runOnce returns a *StepError if ctx has cut the run off. Any other error ends the attempt.
 func (s *workflowStep) runOnce(ctx context.Context, cancel context.CancelCauseFunc, c *baseCall) (entry *journal.Entry, err error) {
 	path, fn, o := s.execution.Path, s.fn, *s.options
-	step := &stepFunction{depth: 1, path: path, source: string(path), meter: &s.meter, keySuffix: s.host.replay.KeySuffix(&c.attempt.Process, path)}
+	step := &stepFunction{path: path, source: string(path), meter: &s.meter, keySuffix: s.host.replay.KeySuffix(&c.attempt.Process, path)}
 	fnCtx := ctx
 	if o.Database != nil || c.observed != nil { // the read of the step's row and the hooks need ctx afterwards
 		fnCtx, cancel = context.WithCancelCause(ctx)

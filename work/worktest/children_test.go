@@ -108,7 +108,7 @@ func TestReplay_GivesAHandlerTheResultsOfItsChildren(t *testing.T) {
 	})
 	t.Run("with a renamed child", func(t *testing.T) {
 		report := worktest.Replay(t, historyAfter(t, 2*time.Minute, false, "a", "b"), research(new(int), "a", "c"))
-		if !slices.Contains(report.Repeated, "c") || !slices.Contains(report.Unused, "b") || report.Returned != nil {
+		if !strings.Contains(fmt.Sprint(report.Err()), "expected child 'b' in turn 0, but found child 'c'") {
 			t.Errorf("%+v", report)
 		}
 	})

@@ -37,14 +37,20 @@ func (j *Journal) Unadoptable(continued registry.PastLife) string {
 	return ""
 }
 
+// OutdatedMessage returns that of [rules.FailureJournalOutdated].
+func OutdatedMessage(problem string) string {
+	return "the journal is from an older worker, and cannot be replayed exactly: " + problem + ". Keep a worker of 0.7.0 running until the job has finished. " +
+		"If corrected code fits the journal, run `job release`. If the order of its calls does not matter, run `job release --lenient`"
+}
+
 func (j *Journal) unadoptableEntry(e *Entry) string {
 	// Only the first success of a name has the key of a named step, and other calls must not depend on its count.
-	isCounted := e.Kind == KindCounted && (e.N > 1 || e.Failed != nil || e.Overlapped)
+	isCounted := e.Kind == KindCounted && (e.N > 1 || len(e.Failed) > 0 || e.Overlapped)
 	isDeprecatedWait := e.Name == SleepStep || strings.HasPrefix(e.Name, rules.QuestionStep) || strings.HasPrefix(e.Name, rules.AskedStep)
 	switch {
 	case isCounted, e.Kind == KindCounted && isDeprecatedWait, e.Kind == KindVersion:
 		return fmt.Sprintf("the deprecated call %q", e.Name)
-	case e.Used != nil:
+	case len(e.Used) > 0:
 		return fmt.Sprintf("a deprecated call inside the step %q", e.Path)
 	case e.Kind == KindInterrupted:
 		return fmt.Sprintf("the interruption of %q", e.Path)

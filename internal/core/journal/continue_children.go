@@ -169,7 +169,7 @@ func (p *Plan) discardChildFailures(check bool) {
 	stepFollows, deleted := false, ""
 	for i := range slices.Backward(p.events) {
 		event := &p.events[i]
-		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning || kind == KindTrace || kind == KindReleased {
+		if e := event.Entry; event.EventType != rules.EventStep || e.Kind == KindRetry || e.place == keyNote || e.unnamedInput() {
 			continue
 		}
 		line := event.Entry.Describe()

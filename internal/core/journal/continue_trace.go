@@ -20,7 +20,7 @@ func (p *Plan) keepTrace(previous registry.PastLife) {
 		if len(event.Entry.Trace) == 0 {
 			continue
 		}
-		if event.Entry.followsGap(previous) {
+		if event.Entry.FollowsGap(previous) {
 			break
 		}
 		p.IntactTrace = uint64(i + 1)

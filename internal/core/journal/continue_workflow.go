@@ -72,7 +72,7 @@ func (e *Entry) unnamedInput() bool {
 type plannedInput struct {
 	// outcome is nil if an earlier continue has withdrawn the input.
 	outcome *plannedEvent
-	// write is the index of the turns entry among the events.
+	// write is the index of the turns entry among the events, or of the event that stands in for it.
 	write int
 }
 
@@ -92,12 +92,19 @@ func newWorkflowPlan(plan *Plan, previous registry.PastLife) workflowPlan {
 	outcomes := make(map[Path]*plannedEvent)
 	for i := range p.events {
 		event, e := &p.events[i], p.events[i].Entry
+		if _, awaitsJob := rules.AwaitedChild(event.ReplayKey); e.Kind == KindCounted && !awaitsJob {
+			e.Kind = KindResult // the job was adopted, so this is the only result of its name
+		}
 		p.journal.Add(e)
 		if p.journal.Outcome(e.Path) == e {
 			outcomes[e.Path] = event
 		}
 		for _, path := range e.Inputs {
-			p.inputs = append(p.inputs, plannedInput{outcome: outcomes[path], write: i})
+			input := plannedInput{outcome: outcomes[path], write: i}
+			if e.Adopted {
+				input.write = p.deliveryOf(input.outcome)
+			}
+			p.inputs = append(p.inputs, input)
 			if outcome := outcomes[path]; outcome != nil && outcome.turn == 0 {
 				outcome.turn = len(p.inputs)
 			}
@@ -110,6 +117,24 @@ func newWorkflowPlan(plan *Plan, previous registry.PastLife) workflowPlan {
 		}
 	}
 	return p
+}
+
+// deliveryOf returns the index of the event after which an older worker has delivered the next adopted input.
+// The calls that have followed from that input precede the write that lists it.
+func (p workflowPlan) deliveryOf(outcome *plannedEvent) (previous int) {
+	if len(p.inputs) > 0 {
+		previous = p.inputs[len(p.inputs)-1].write
+	}
+	delivers := func(event plannedEvent) bool {
+		if e := event.Entry; outcome.Entry.Adopted {
+			return e.Kind == KindJoined && e.Path.IsGroup() && e.EndedMs == outcome.Entry.EndedMs
+		}
+		return event.Sequence == outcome.Sequence
+	}
+	if outcome == nil {
+		return previous
+	}
+	return previous + max(0, slices.IndexFunc(p.events[previous:], delivers))
 }
 
 // discard marks what a continue does not keep.
@@ -142,6 +167,9 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 		p.discardFrom(from, v, resumesChild)
 		unsafe = p.checkFrom(v)
 	}
+	if !p.UndoOnly {
+		p.discardAwaitedFailures(how)
+	}
 	if unsafe != nil && !Overrides(how) {
 		unsafe.Undos = p.failedUndos()
 		p.Unsafe = unsafe
@@ -154,6 +182,18 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 	}
 	p.discardLastCalls()
 	p.planStartTime()
+}
+
+// discardAwaitedFailures withdraws the last failures that AwaitChild has read. Those are values to the
+// engine, so no verdict has them. The waits that follow have to be made again.
+func (p workflowPlan) discardAwaitedFailures(how registry.Continuation) {
+	p.discardChildFailures(how.From == "" && !how.Force)
+	isWithdrawn := func(input plannedInput) bool {
+		return input.is(KindCounted) && input.outcome.discarded && !input.outcome.afterCut
+	}
+	if first := slices.IndexFunc(p.inputs, isWithdrawn); first >= 0 {
+		p.cut(first, reusable)
+	}
 }
 
 // checkVerdict rejects a plain continue that the worker's rehearsal has not cleared.
@@ -207,7 +247,7 @@ func (p workflowPlan) discardIf(unwanted func(*plannedEvent) bool) {
 // them: a replay takes those again, if it still awaits them.
 func reusable(e *Entry) bool {
 	switch e.Kind {
-	case KindResult, KindVersion, KindSpawn, KindSignal, KindQuestion, KindClosing, KindSkipped:
+	case KindResult, KindCounted, KindVersion, KindSpawn, KindSignal, KindQuestion, KindClosing, KindSkipped:
 		return true
 	}
 	return e.Kind == "" // an event that is not part of the journal
@@ -297,7 +337,7 @@ func (p workflowPlan) endOf(name string) int {
 // survivedItsWrite reports whether [FromEnd] has kept an entry, such as a spawn, but no input after it.
 // The entry is then stored before the inputs that lead to its call.
 func (p workflowPlan) survivedItsWrite(event plannedEvent, next plannedInput) bool {
-	if !reusable(event.Entry) || !event.Entry.followsGap(p.previous) {
+	if !reusable(event.Entry) || !event.Entry.FollowsGap(p.previous) {
 		return false
 	}
 	precedesContinue := next.is(KindContinued) && next.outcome.Sequence > event.Sequence
@@ -312,7 +352,7 @@ func (p workflowPlan) countIntact() (count uint64) {
 		}
 		// Signals and the application's own events have no place among the turns.
 		hasTurn := event.Entry.Kind != KindSignal && event.Entry.Kind != ""
-		if hasTurn && (event.afterCut || event.Entry.followsGap(p.previous)) {
+		if hasTurn && (event.afterCut || event.Entry.FollowsGap(p.previous)) {
 			break
 		}
 		count++

@@ -32,6 +32,3 @@ func (p Path) IsGroup() bool {
 	kind, reserved := strings.CutPrefix(name, reservedPrefix)
 	return hashed && reserved && slices.Contains([]Group{GroupAll, GroupSettle, GroupSelect}, Group(kind))
 }
-
-// Reach notes that the handler has called a group. Unlike a name, a group may be called again.
-func (r *Replay) Reach(group Path) { r.reached[group] = true }

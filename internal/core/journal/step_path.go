@@ -50,8 +50,6 @@ func (p Path) Check() error {
 			rules.CutText(p.String(), 80), len(text), MaxPathBytes)
 	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
 		return fmt.Errorf("the name %q is not UTF-8 or contains a control character", p)
-	case strings.HasPrefix(text, rules.AskedStep) && p.Parent() != "":
-		return fmt.Errorf("%q cannot be inside the send function of work.Ask: call it before, or use work.Question", Path(p.Name()))
 	case strings.HasPrefix(text, reservedPrefix):
 		return fmt.Errorf("the name %q starts with %q, which is reserved", p, reservedPrefix)
 	}

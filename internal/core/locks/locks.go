@@ -20,17 +20,23 @@ func Register(ctx context.Context, r registry.Processes, id, kind string) error 
 
 type guardKey struct{}
 
-// WithGuard returns a context for which [RunGuard] calls guard. That is how a workflow learns that its
-// code takes a lock, although the client cannot import package work.
-func WithGuard(ctx context.Context, guard func()) context.Context {
+// Guard is how a job learns that its code takes a lock, although the client cannot import package work. Its
+// methods are called on the goroutine that asks for the lock.
+type Guard interface {
+	BeforeLock()
+	// AfterLock gets a function that reports whether the lock is still held.
+	AfterLock(held func() bool)
+}
+
+// WithGuard returns a context that has a guard.
+func WithGuard(ctx context.Context, guard Guard) context.Context {
 	return context.WithValue(ctx, guardKey{}, guard)
 }
 
-// RunGuard calls the context's guard, if it has one, on the goroutine that is about to wait for a lock.
-func RunGuard(ctx context.Context) {
-	if guard, ok := ctx.Value(guardKey{}).(func()); ok {
-		guard()
-	}
+// GuardOf returns the context's guard, or nil.
+func GuardOf(ctx context.Context) Guard {
+	guard, _ := ctx.Value(guardKey{}).(Guard)
+	return guard
 }
 
 // LiveLease returns the lease of a process, or nil if that is free or has expired.

@@ -84,6 +84,9 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 	r.mu.Lock()
 	first := !r.claimed && slices.Contains(request.Kinds, r.job.Identity.Kind)
 	r.claimed = r.claimed || first
+	if first && !rules.HasTurns(&r.job) { // as any claim does
+		r.job.Runs.Language = request.Language
+	}
 	r.mu.Unlock()
 	if !first {
 		<-ctx.Done()

@@ -1,4 +1,4 @@
-// Package leasing has what an attempt reads and writes under its lease, for both engines of package work:
+// Package leasing has what an attempt reads and writes under its lease:
 // the journal, the results of children, permits, large values and output streams. It runs no handler.
 package leasing
 
@@ -35,12 +35,9 @@ type Shared struct {
 	warnedFull atomic.Pointer[time.Time]
 }
 
-// Owner runs the handler of an attempt. The first three methods are called with the journal's lock.
+// Owner runs the handler of an attempt.
 type Owner interface {
-	// JournalLoaded follows the first read.
-	JournalLoaded()
-	// JournalChanged is called when a read may have added entries.
-	JournalChanged()
+	// NoteCancelRequest is called with the journal's lock.
 	NoteCancelRequest(event *registry.ProcessEvent)
 	// StopRequested reports whether the job is to be canceled or abandoned.
 	StopRequested() bool

@@ -106,7 +106,6 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 		// The claim stands in for the first read, unless a watch would know more by now.
 		if a.EmptyLog && a.Shared.Clock()-a.Began < WatchDelay && len(journal.MissingEventTypes(&a.Process)) == 0 {
 			j.Reads, j.LastRead, j.ReadAt = 1, 1, time.Now()
-			a.Owner.JournalLoaded()
 		}
 	}
 	if j.LastRead >= number {
@@ -173,8 +172,6 @@ func (a *Attempt) inherit(prefix *journalPrefix, kept *Kept) {
 		j.learn(j.Read + 1)
 	}
 	j.Inherited = j.Read
-	a.Owner.JournalChanged()
-	a.Owner.JournalLoaded()
 }
 
 func (j *Journal) add(entry *journal.Entry) {
@@ -198,7 +195,6 @@ func (a *Attempt) addEvents(events []registry.ProcessEvent) {
 		}
 		if entry := journal.Parse(event); entry != nil {
 			j.add(entry)
-			a.Owner.JournalChanged()
 		}
 	}
 }

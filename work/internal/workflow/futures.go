@@ -27,6 +27,8 @@ type Future struct {
 	members   []*Future
 	remaining int
 	settles   bool
+	// path is that of a group in a journal without turns.
+	path journal.Path
 }
 
 // waiter is a branch that awaits the first of some futures.
@@ -40,6 +42,14 @@ type waiter struct {
 
 // Done reports whether awaiting the future would return at once.
 func (f *Future) Done() bool { return f.order > 0 }
+
+// Path returns that of the future's call, or "" for a branch or group.
+func (f *Future) Path() journal.Path {
+	if f.call == nil {
+		return ""
+	}
+	return f.call.Path
+}
 
 // Failed reports whether the future is done, and has an error.
 func (f *Future) Failed() bool { return f.failed }

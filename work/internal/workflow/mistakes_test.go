@@ -115,15 +115,6 @@ func TestMistake_EndsTheAttempt(t *testing.T) {
 			self = f.branch(ctx, func(ctx context.Context, f *flow) error { return f.take(ctx, self) })
 			_ = f.take(ctx, self)
 		}},
-		"step":           {"work.Do", func(ctx context.Context, f *flow) { _, _ = work.Step(ctx, f.here(), "a", f.forbidden) }},
-		"sleep":          {"work.Timer", func(ctx context.Context, f *flow) { _ = work.Sleep(ctx, f.here(), time.Second) }},
-		"wait_for":       {"work.OnSignal", func(ctx context.Context, f *flow) { _, _ = work.WaitFor[any](ctx, f.here(), "a") }},
-		"version":        {"Run.HandlerVersion", func(ctx context.Context, f *flow) { _, _ = work.Version(ctx, f.here(), "a", 1) }},
-		"await_child":    {"work.Spawn", func(ctx context.Context, f *flow) { _, _ = work.AwaitChild[any](ctx, f.here(), "a") }},
-		"await_children": {"work.Spawn", func(ctx context.Context, f *flow) { _, _ = work.AwaitChildren[any](ctx, f.here(), "a") }},
-		"ask": {"work.Question", func(ctx context.Context, f *flow) {
-			_, _ = work.Ask[any](ctx, f.here(), "a", time.Second, func(context.Context, uint64) error { return nil })
-		}},
 	} {
 		inBubble(t, name, func(x *fixture) {
 			stop := x.start(sequence(step("before", works), m.program))
@@ -149,7 +140,7 @@ func TestMistake_CancelFromOutside(t *testing.T) {
 				return nil
 			})
 		})
-		x.fails(work.FailureInvalidStep, `after its call "a"`, "cancel it in workflow code")
+		x.fails(work.FailureInvalidStep, `after its call "a"`, "cancel it in the handler or a branch")
 		stop()
 		x.must(x.continueJob(registry.Continuation{}))
 		x.serve(step("a", works))
@@ -173,9 +164,6 @@ func TestMistake_FailsTheJob(t *testing.T) {
 		}},
 		"call_in_step_with_outer_context": {"work.Scope", func(ctx context.Context, f *flow) {
 			_ = f.step(ctx, "a", func(context.Context, *flow) error { return errOf(work.Do(ctx, f.here(), "b", f.forbidden)) })
-		}},
-		"deprecated_call_in_step": {"work.Scope", func(ctx context.Context, f *flow) {
-			_ = f.step(ctx, "a", func(ctx context.Context, f *flow) error { return work.Sleep(ctx, f.here(), time.Second) })
 		}},
 		"repeated_name": {"work.Scope", func(ctx context.Context, f *flow) {
 			_ = f.step(ctx, "a", works)

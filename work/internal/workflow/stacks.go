@@ -23,17 +23,36 @@ func runBranch(b *branch, main func()) {
 //go:noinline
 func callMain(main func()) { main() }
 
-// InBranch reports whether the caller is workflow code, and neither a step nor a native goroutine.
-func InBranch() bool {
-	inBranch, _ := inspectStack()
-	return inBranch
+// RunHandler marks the goroutine of a plain handler while fn runs.
+//
+//go:noinline
+func RunHandler(fn func()) { callMain(fn) }
+
+// Role is what a goroutine is to a workflow.
+type Role int
+
+// The roles. Steps and the application's own goroutines have none.
+const (
+	NoRole Role = iota
+	Branch
+	Handler
+)
+
+// CallerRole returns the role of the calling goroutine.
+func CallerRole() Role {
+	role, _ := inspectStack()
+	return role
 }
 
-// These are the return addresses in runBranch, and where a panic calls deferred functions. Every call
-// looks for them, and comparing addresses is much faster than finding the function of each frame.
+// InBranch reports whether the caller is workflow code.
+func InBranch() bool { return CallerRole() == Branch }
+
+// These are the return addresses in runBranch and RunHandler, and where a panic calls deferred functions. Every
+// call looks for them, and comparing addresses is much faster than finding the function of each frame.
 var (
-	branchAddress = returnAddress(2, func(fn func()) { runBranch(nil, fn) })
-	panicAddress  = returnAddress(1, func(fn func()) {
+	branchAddress  = returnAddress(2, func(fn func()) { runBranch(nil, fn) })
+	handlerAddress = returnAddress(2, RunHandler)
+	panicAddress   = returnAddress(1, func(fn func()) {
 		defer fn()
 		panic("to be recovered")
 	})
@@ -50,16 +69,22 @@ func returnAddress(depth int, caller func(fn func())) uintptr {
 }
 
 // inspectStack also reports whether a panic has led to the caller, as part of a deferred function.
-func inspectStack() (inBranch, panicking bool) {
+func inspectStack() (role Role, panicking bool) {
 	var callers [32]uintptr
 	for skip, n := 0, len(callers); n == len(callers); skip += n {
 		n = runtime.Callers(skip, callers[:])
-		panicking = panicking || slices.Contains(callers[:n], panicAddress)
-		if slices.Contains(callers[:n], branchAddress) {
-			return true, panicking
+		for _, address := range callers[:n] {
+			switch address {
+			case panicAddress:
+				panicking = true
+			case branchAddress:
+				return Branch, panicking
+			case handlerAddress:
+				return Handler, panicking
+			}
 		}
 	}
-	return false, false
+	return NoRole, false
 }
 
 // CallerLine returns the file and line from which the application has called package work or taken a lock.

@@ -20,7 +20,7 @@ func (a *Attempt) checkUndoOnly(c *Call) error {
 	if c.CleansUp || a.OnlyReplays || !journal.LastContinue(a.Job).UndoOnly {
 		return nil
 	}
-	return jobs.Fatal(rules.FailureInvalidStep, "this repair only finishes an undo, so the workflow was stopped before %q, which is outside a cleanup. "+
+	return jobs.Fatal(rules.FailureInvalidStep, "this repair only finishes an undo, so the handler was stopped before %q, which is outside a cleanup. "+
 		"To do the job's work again, restart it. Only if that call is safe after the undo, continue the job with --force", c.Path.String())
 }
 

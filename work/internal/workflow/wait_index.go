@@ -77,7 +77,7 @@ func (w *Workflow) addToIndex(futures []*Future, group *Future) bool {
 	defersSignals := group.defersSignals()
 	cannotIndex := func(f *Future) bool {
 		c := f.call
-		return c != nil && !c.Done() && (c.Kind == journal.KindQuestion || c.item.isHeld() || defersSignals && c.Kind == journal.KindListen)
+		return c != nil && !c.Done() && (c.Kind == journal.KindQuestion || c.job != nil || c.item.isHeld() || defersSignals && c.Kind == journal.KindListen)
 	}
 	complete := !slices.ContainsFunc(futures, cannotIndex)
 	skipsGroup := group != nil && !complete
