@@ -26,9 +26,8 @@ var ErrContinueAsNew = errors.New("job continues as new")
 // # In a plain job
 //
 // The job continues when the handler returns the error, which may be wrapped if Unwrap leads to it. If it is
-// joined with another error, the attempt fails with that one, unless it is the [context.Canceled] of a
-// branch that the handler has stopped. The job also fails with FailureInvalidStep if the handler returns a
-// result instead, if another goroutine is still in a step or wait, or if [WaitFor] has taken a signal.
+// joined with another error than [context.Canceled], the attempt fails with that one. The job also fails with
+// FailureInvalidStep if the handler returns a result instead, or takes another signal first.
 func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 	if err := present(ctx, "run", run); err != nil {
 		return err
@@ -43,8 +42,7 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 
 // ShouldContinueAsNew reports whether the job's journal has 1,000 finished steps and waits, or 2 MiB of
 // their values. It is a step with the given name, so that a replay gets the same answer, and its errors
-// are those of [Do]. Adding the call to a workflow takes a new version. It is safe to add to a plain
-// handler whose jobs are running.
+// are those of [Do]. Adding the call takes a new [HandlerVersion].
 func ShouldContinueAsNew(ctx context.Context, run *Run, name string) (bool, error) {
 	if err := present(ctx, "run", run); err != nil {
 		return false, err

@@ -38,9 +38,7 @@ const logStream = "log"
 // "log". Call it inside a step, with that step's context, and the console shows the lines with the step. Unlike
 // a [Stream], it never fails the job.
 //
-// It is silent while [Run.Replaying]. A workflow drops those lines. A plain job holds them until the handler reaches
-// its next recorded call, and passes them to the worker's logger after all if the handler starts something
-// new, fails or returns instead.
+// It is silent while [Run.Replaying].
 func Logger(ctx context.Context, run *Run) *slog.Logger {
 	if present(ctx, "run", run) != nil {
 		return slog.Default()

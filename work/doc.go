@@ -36,12 +36,12 @@
 // is replayed, the step returns the recorded outcome instead of running again. [Timer], [OnSignal]
 // and [Question] suspend the job without holding a worker.
 //
-// Register a handler that waits or branches with [HandleWorkflow]. A workflow must be deterministic
-// between its calls. In return, its branches ([Go]), timeouts ([WithTimeout]) and cancellation replay
+// Register a handler that has all its I/O in steps with [HandleWorkflow]. A workflow must be deterministic
+// between its calls. Its branches ([Go]), timeouts ([WithTimeout]) and cancellation replay
 // exactly, whatever the timing. A [HandlerVersion] lets its code change while jobs are in flight.
 //
-// A plain job, whose handler is registered with [Handle], can make the same calls from goroutines. Its
-// replay gets outcomes in the order of the first run, and a version stops one that takes another path.
+// A plain job, whose handler is registered with [Handle], has the same calls and replays them in the same
+// way. It may also do I/O between them, which runs again in every replay.
 //
 // # Child jobs
 //

@@ -12,9 +12,7 @@ import (
 // Future is a durable wait: a [Timer], an [OnSignal], a [Question], a child from [Spawn], or a [Join]
 // of several. Like a step, it has a name that is used once in its scope. Its start is recorded when it
 // is created, and its outcome when it is awaited. [Go] returns one too. A future is valid in every
-// branch of its workflow, and in no step.
-//
-// In a plain job, it is valid only in the function that created it, and in the steps inside that.
+// branch of its job, and in no step.
 type Future[T any] struct {
 	future
 }
@@ -29,18 +27,13 @@ func (f *Future[T]) JobID() string {
 }
 
 // Await returns the outcome of the wait, and returns the same when it is called again. Until there is one,
-// the workflow's other branches run, and the job is suspended when they all wait.
+// the job's other branches run, and the job is suspended when they all wait.
 //
 // The error is a [*StepError] if a question expires or a child fails. If ctx ends first, as by
 // [WithTimeout], the error matches that of ctx, and the future can be awaited again.
 //
-// # In a plain job
-//
-// Await blocks while steps of other goroutines are in flight, then suspends the job and returns
-// [ErrWaiting]. Other errors are as for [Do]. An interruption by ctx is the wait's outcome, except that
-// the wait for a child starts anew, so that the handler can learn what became of the child. A deadline
-// of ctx starts anew in every replay, so it cannot limit a suspension; use [Select] with a [Timer]. A job
-// with [Once] cannot be suspended, and fails with [FailureCannotWait].
+// In a plain handler, a suspension returns [ErrWaiting], and other errors are as for [Do]. A job with [Once]
+// cannot be suspended, and fails with [FailureCannotWait].
 func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	if err := present(ctx, "future", f); err != nil {
 		return *new(T), err

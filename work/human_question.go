@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ErrNoAnswer matches the error of a [Question] or [Ask] whose deadline has passed.
+// ErrNoAnswer matches the error of a [Question] whose deadline has passed.
 var ErrNoAnswer = jobs.ErrNoAnswer
 
 // ErrQuestionClosed is returned by [Answer] when no open question has the number: it was already
@@ -36,8 +36,7 @@ var ErrQuestionClosed = jobs.ErrQuestionClosed
 //
 // The question is also listed by [Questions] and in the console. [QuestionWith] gives it a title and a payload.
 //
-// In a workflow, the call does not wait for send, and the question is closed when ctx is done.
-// In a plain job, it returns after send.
+// The call does not wait for send, which runs when the caller next waits. The question is closed when ctx is done.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
 	return question[T](ctx, run, name, within, Prompt{Send: send}, answerCheck{typ: reflect.TypeFor[T]()})
 }

@@ -21,15 +21,14 @@ func All[T any](ctx context.Context, futures ...*Future[T]) ([]T, error) {
 }
 
 // Join returns the future that [All] awaits. Pass it to [Select] with a [Timer] to give the wait a
-// deadline. It needs no name. In a plain job, it is identified by its scope and its set of futures, so
-// another Join of the same futures there has the same outcome, even if that is an interruption.
+// deadline. It needs no name.
 func Join[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 	return join(ctx, journal.GroupAll, futures)
 }
 
 // Settle is like [Join], but waits until every future has succeeded or failed. Await then returns the
 // values, with zero values for the failures, together with the joined errors. Await a future itself
-// to get its own error. A child is waited for even if an earlier wait for it was interrupted.
+// to get its own error.
 func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 	return join(ctx, journal.GroupSettle, futures)
 }
@@ -51,19 +50,13 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 }
 
 // Select waits until one of the futures has succeeded or failed, and returns it. Its Await then
-// returns at once. The others remain pending: no signal is consumed, and no child is canceled. But a
-// [Join] takes its signals as they come, so select the same Join again instead of creating new waits. Those
-// that the handler never gets count as unread when the job completes or continues as new.
+// returns at once. The others remain pending: no signal is consumed, and no child is canceled.
 //
-// In a workflow, the future whose outcome was recorded first wins, so a replay gets the same one. A branch
+// The future whose outcome was recorded first wins, so a replay gets the same one. A branch
 // of [Go] that loses keeps running, and taking signals, until its context is canceled. Errors are as for [Future.Await].
 //
 //	approval, deadline := work.OnSignal[bool](ctx, run, "approve"), work.Timer(ctx, run, "deadline", 72*time.Hour)
 //	first, err := work.Select(ctx, approval, deadline)
-//
-// In a plain job, the winner is recorded, and also wins another Select of the same futures in the same scope.
-// If several are ready, one that has been awaited wins, and otherwise the one that became ready first,
-// whether or not it has won an earlier Select.
 func Select(ctx context.Context, futures ...Awaitable) (Awaitable, error) {
 	if len(futures) == 0 {
 		return nil, Fail(FailureInvalidStep, errors.New("work.Select needs at least one future"))

@@ -16,12 +16,10 @@ import (
 //		return work.Do(ctx, run, "fetch", func(ctx context.Context) (string, error) { return fetch(ctx, url) })
 //	})
 //
-// Each item is a branch, as with [Go]. Items start in their order, and all of them run even if some fail for
+// Each item is a branch, as with [Go], so only its steps run in parallel.
+// Items start in their order, and all of them run even if some fail for
 // good. An error that is retried ends the attempt at once. Map's error is that of the first item that has one,
 // but a [StepError] only if no item has another error.
-//
-// In a plain job, each item is a goroutine, and all run after any error. Map prefers an error that is retried
-// to one of [Fail]. Unlike with a semaphore or an errgroup, a replay makes the same calls whatever its timing.
 func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit int, fn func(ctx context.Context, item T) (R, error)) ([]R, error) {
 	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("fn", fn)); err != nil {
 		return nil, err

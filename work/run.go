@@ -76,7 +76,7 @@ func (r *Run) Progress(value any) error {
 }
 
 // CancelRequested reports whether cancellation of the job was requested, and the reason, if any.
-// A workflow, and the replay of a plain job with a [HandlerVersion], learn of it when its context is canceled.
+// A handler learns of it when its context is canceled.
 func (r *Run) CancelRequested() (reason string, requested bool) {
 	if r.current().engine == nil { // an application's test may pass a zero Run to its handler
 		return "", false
@@ -91,10 +91,6 @@ func (r *Run) AbandonRequested() (reason string, requested bool) {
 
 // Replaying reports whether the handler is repeating code that an earlier run has passed. It is false
 // in a step's function, which never runs as a replay. Use it to skip a metric, and never to choose a call.
-//
-// In a plain job, it means that the earlier run recorded a call which this one has yet to reach, and this
-// one has neither started anything new nor received a cancellation. That is also true where a deploy has
-// removed a recorded call, so log with [Logger], which notices that.
 func (r *Run) Replaying(ctx context.Context) bool {
 	return r != nil && r.current().engine.replaying(ctx)
 }

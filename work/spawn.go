@@ -12,12 +12,11 @@ import (
 // starts nothing.
 //
 // The child inherits the job's priority and labels, unless opts set them. It is canceled when the job
-// is canceled or finishes, unless it is [Detached]. A workflow that returns a result without awaiting such a
+// is canceled or finishes, unless it is [Detached]. A handler that returns a result without awaiting such a
 // child fails with [FailureInvalidStep]. If the child does not succeed, [Future.Await] returns a
 // [*StepError] with the child's code, or with its state if it was canceled or abandoned.
 //
-// If ctx is done, no child starts, the future has an error as for [Do], and the job gets a warning. A plain
-// job gets that only for a [Detached] or [Compensating] child.
+// If ctx is done, no child starts, the future has an error as for [Do], and the job gets a warning.
 //
 // Spawn does not block. Children are registered in batches, within milliseconds and before the next
 // step or wait begins. A job can have [registry.MaxChildren] children, and a tree

@@ -1,4 +1,4 @@
-// Package workflow replays workflows, and the calls of plain handlers. It implements sections 17 and 18 of the specification.
+// Package workflow replays workflows, and the calls of plain handlers. It implements sections 17 and 21 of the specification.
 //
 // A [Workflow] is a function from its inputs to its open calls, without a clock or I/O. A replay delivers
 // stored inputs to one. An [Attempt] chooses and stores new inputs, and runs the steps. Its [Host] has

@@ -10,7 +10,7 @@ import (
 )
 
 // This file lets a cancellation interrupt the own code of a plain handler. The turn ends there, and the path of
-// the input says where, so that a replay is canceled at the same place. Spec 18.3.
+// the input says where, so that a replay is canceled at the same place. Spec 21.3.
 
 // cancellationPath returns the path of a cancellation that would be the next input.
 func (w *Workflow) cancellationPath() journal.Path {
