@@ -1,5 +1,3 @@
-//lint:file-ignore SA1019 Released applications use the deprecated calls, so the workload covers them too.
-
 package worker
 
 import (
@@ -158,7 +156,7 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 	name, effect := fmt.Sprint(act, " ", i), fmt.Sprintf("%d.%d.%d", a.seen.Token, a.seen.Pass, i)
 	switch act {
 	case history.Step:
-		return work.Step(ctx, a.run, name, func(context.Context) (string, error) {
+		return work.Do(ctx, a.run, name, func(context.Context) (string, error) {
 			a.note(func() {
 				a.seen.Effects = append(a.seen.Effects, history.Effect{Act: i, Value: effect, Succeeded: true})
 			})
@@ -166,7 +164,7 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 		})
 	case history.Unkept:
 		done := false
-		_, err := work.Step(ctx, a.run, name, func(context.Context) (float64, error) {
+		_, err := work.Do(ctx, a.run, name, func(context.Context) (float64, error) {
 			a.effect(i, effect)
 			done = true
 			return math.NaN(), nil
@@ -178,23 +176,23 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 	case history.Call:
 		return "", a.call()
 	case history.WaitFor:
-		return work.WaitFor[string](ctx, a.run, Signal)
+		return work.OnSignal[string](work.Scope(ctx, name), a.run, Signal).Await(ctx)
 	case history.Ask:
-		got, err := work.Ask[string](ctx, a.run, name, a.drawDeadline(), func(_ context.Context, number uint64) error {
+		got, err := work.Question[string](ctx, a.run, name, a.drawDeadline(), func(_ context.Context, number uint64) error {
 			a.effect(i, fmt.Sprint(number))
 			return nil
-		})
+		}).Await(ctx)
 		if errors.Is(err, work.ErrNoAnswer) {
 			return "", nil
 		}
 		return got, err
 	case history.Sleep:
-		return "", work.Sleep(ctx, a.run, a.drawTime(50*time.Millisecond, 400*time.Millisecond))
+		return "", a.sleep(ctx, name, a.drawTime(50*time.Millisecond, 400*time.Millisecond))
 	case history.LongSleep:
 		if !a.Outages { // the end of the run waits for the last worker
-			return "", work.Sleep(ctx, a.run, time.Millisecond)
+			return "", a.sleep(ctx, name, time.Millisecond)
 		}
-		return "", work.Sleep(ctx, a.run, a.drawTime(2*time.Second, 8*time.Second))
+		return "", a.sleep(ctx, name, a.drawTime(2*time.Second, 8*time.Second))
 	case history.Children:
 		ids := history.ChildrenOf(a.run.ID(), i)
 		if err := a.submit(ctx, i, name, effect, history.Plan{}, work.ID(ids[0]), work.ID(ids[1])); err != nil {
@@ -209,6 +207,11 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 			func(r *registry.ProcessRegistration) { work.ID(ids[1])(r); work.Timeout(-time.Second)(r) })
 	}
 	return a.namedAct(ctx, i, act, name)
+}
+
+func (a *attempt) sleep(ctx context.Context, name string, d time.Duration) error {
+	_, err := work.Timer(ctx, a.run, name, d).Await(ctx)
+	return err
 }
 
 // drawDeadline draws the time for an answer, which is sometimes too short.
@@ -236,7 +239,7 @@ var farAway = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // submit submits a job for each option, in a step.
 func (a *attempt) submit(ctx context.Context, i int, name, effect string, plan history.Plan, options ...work.Option) error {
-	_, err := work.Step(ctx, a.run, name, func(ctx context.Context) (string, error) {
+	_, err := work.Do(ctx, a.run, name, func(ctx context.Context) (string, error) {
 		a.effect(i, effect)
 		var submissions []work.Submission
 		for _, option := range options {
