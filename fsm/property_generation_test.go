@@ -21,7 +21,8 @@ func (h *harness) continueCall(t *rapid.T, id string) *call {
 	if ended := h.ended(); len(ended) > 0 && !rarely(t, "any process") {
 		id = pick(t, ended, "ended process")
 	}
-	if slices.Contains(readerIDs, id) || strings.HasPrefix(id, chatPrefix) {
+	// The model lacks the leader's checks of a journal, and of a child that its parent has replaced.
+	if slices.Contains(readerIDs, id) || strings.HasPrefix(id, chatPrefix) || strings.HasPrefix(id, "grandchild") {
 		return h.completeCall(t, id)
 	}
 	return continueCall(id, registry.Continuation{Restart: sometimes(t, "restart"), IncludeOnce: !rarely(t, "not once"), Reason: "back"})
