@@ -108,7 +108,7 @@ func (q *quotaCheck) joinsChildren(parent *registry.ProcessRecord, event *fsm.Ap
 	entries, _ := q.CountEventsThrough(parent.ID, rules.EventStep, registry.MaxEventSequence)
 	count := children.Running + children.Completed + children.Failed + children.Cancelled + children.Abandoned
 	limit := entriesPerChild*count + spareEntries
-	if parent.Runs.Workflow != "" {
+	if rules.WritesTurns(parent) {
 		limit *= 2 // each entry may have its own turns entry
 	}
 	return entries < limit

@@ -140,6 +140,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		workers := n.leadersWorkers(ctx, status.Leader)
 		checker.Unserved(workers.Unserved)
 		checker.Unmatched(workers.Unmatched)
+		checker.Unreplayable(workers.Unreplayable)
 		checker.HandlerVersions(workers.HandlerVersions)
 		checker.Hung(workers.WithHung)
 	})

@@ -44,7 +44,10 @@ func (all offers) serve(kind string) bool { return len(all.byKind[kind])+len(all
 
 // mayTake reports whether any worker can take a job with these needs, as far as is known.
 func (all offers) mayTake(kind, workflow string, version uint32, derivedKeys bool) bool {
-	qualifies := func(o offer) bool { return o.mayQualify(kind, workflow, version, derivedKeys) }
+	return all.any(kind, func(o offer) bool { return o.mayQualify(kind, workflow, version, derivedKeys) })
+}
+
+func (all offers) any(kind string, qualifies func(offer) bool) bool {
 	return slices.ContainsFunc(all.byKind[kind], qualifies) || slices.ContainsFunc(all.ofAllKinds, qualifies)
 }
 
@@ -79,10 +82,16 @@ func (all offers) workersByVersion(kind string) map[handlerID]map[workerID]bool 
 }
 
 // unmatched counts the ready jobs of the wanted kinds for which some workers have the handler version,
-// and none of these has the client library.
-func (n *Node) unmatched(all offers, wanted func(kind string) bool) (counts []registry.WorkCount) {
+// and none of these has the client library. It also counts those for whose journals no worker has both
+// the language and the version.
+func (n *Node) unmatched(all offers, wanted func(kind string) bool) (counts []registry.WorkCount, journals []registry.JournalCount) {
 	n.replica.machine.Read(func(v fsm.View) {
-		for _, queued := range v.WorkCounts(registry.MaxWorkCounts, func(kind string) bool { return wanted(kind) && all.serve(kind) }) {
+		for _, queued := range v.WorkCounts(registry.MaxWorkCounts, wanted) {
+			journals = append(journals, v.Unreplayable(queued.Kind, func(language string, version uint32) bool {
+				return all.any(queued.Kind, func(o offer) bool {
+					return o.mayQualify(queued.Kind, "", version, false) && (o.handlers == nil || o.handlers.language == language)
+				})
+			})...)
 			count := v.Unmatched(queued.Kind, func(version uint32, derivedKeys bool) bool {
 				return all.mayTake(queued.Kind, "", version, derivedKeys) || !all.mayTake(queued.Kind, "", version, false)
 			})
@@ -91,7 +100,7 @@ func (n *Node) unmatched(all offers, wanted func(kind string) bool) (counts []re
 			}
 		}
 	})
-	return counts
+	return counts, journals
 }
 
 // versionCounts returns [registry.WorkerList.HandlerVersions]. complete means that all has every worker.

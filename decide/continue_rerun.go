@@ -55,7 +55,7 @@ func (p *plan) checkTimers(life *fsm.Life, j *journal.Plan) *lifeRefusal {
 	if j != p.known.plan {
 		remedy = "first continue that child by its ID with"
 	}
-	if life.Runs.Workflow == "" || j.NewKeys {
+	if !rules.HasTurns(&life.ProcessRecord) || j.NewKeys {
 		option = "--from"
 	}
 	advice := fmt.Sprintf("has overdue timers: %s. If one races a call that runs again, the timer wins, and the job could run both that call and its fallback. "+

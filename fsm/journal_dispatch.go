@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -49,4 +50,23 @@ func (p *process) setJournal(journal, language string) {
 	runs := p.runs()
 	runs.Journal, runs.Language = journal, language
 	p.setRuns(runs)
+}
+
+// Unreplayable counts, by language, the ready jobs of a kind that have a [registry.ProcessRuns.Journal]
+// and for which no worker qualifies.
+func (v View) Unreplayable(kind string, qualifies func(language string, version uint32) bool) (counts []registry.JournalCount) {
+	key, ok := v.state.lines.keys.Get(registry.KindKeyPrefix + kind)
+	if !ok {
+		return nil
+	}
+	for _, b := range key.branches {
+		if n := b.needs; n.journal != "" && b.own.ready > 0 && !qualifies(n.language, n.version) {
+			i, found := slices.BinarySearchFunc(counts, n.language, func(c registry.JournalCount, language string) int { return cmp.Compare(c.Language, language) })
+			if !found {
+				counts = slices.Insert(counts, i, registry.JournalCount{Kind: kind, Language: n.language})
+			}
+			counts[i].Ready += uint64(b.own.ready)
+		}
+	}
+	return counts
 }

@@ -24,10 +24,13 @@ func (h *harness) claimNextCall(t *rapid.T, _ string) *call {
 	return claimNextCall(h.withHandlers(t, op))
 }
 
-// withHandlers draws what the worker behind a claim can run. Any format accepts its flags.
+// withHandlers draws what the worker behind a claim can run. Any format accepts what it draws.
 func (h *harness) withHandlers(t *rapid.T, op model.ClaimNext) model.ClaimNext {
 	op.DerivesKeys = !rarely(t, "an older worker")
 	op.IsolateCrashes = op.DerivesKeys
+	if h.position().Format >= 8 {
+		op.Language = pick(t, []string{"", "go", "go", "python"}, "language of plain handlers")
+	}
 	for _, kind := range op.Kinds {
 		if version := pick(t, []uint32{0, 2, 1, 2}, "version"); version > 0 && h.model.HasVersions {
 			op.HandlerVersions = append(op.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: version})
@@ -42,7 +45,8 @@ func (h *harness) withHandlers(t *rapid.T, op model.ClaimNext) model.ClaimNext {
 	return op
 }
 
-// claimants returns a claim for each list of kinds, by an older worker, a newer one, and one with workflows.
+// claimants returns a claim for each list of kinds, by an older worker, a newer one, one with workflows,
+// and one with a language.
 func claimants() (claims []model.ClaimNext) {
 	for _, kinds := range claimKinds {
 		newer := model.ClaimNext{Kinds: kinds, DerivesKeys: true}
@@ -51,7 +55,9 @@ func claimants() (claims []model.ClaimNext) {
 			withWorkflows.Workflows = append(withWorkflows.Workflows, registry.WorkflowHandler{Kind: kind, Language: "python", Version: 1})
 			newer.HandlerVersions = append(newer.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: uint32(i + 1)})
 		}
-		claims = append(claims, model.ClaimNext{Kinds: kinds}, newer, withWorkflows)
+		withLanguage := newer
+		withLanguage.Language = "go"
+		claims = append(claims, model.ClaimNext{Kinds: kinds}, newer, withWorkflows, withLanguage)
 	}
 	return claims
 }
@@ -64,6 +70,7 @@ func claimNextCall(op model.ClaimNext) *call {
 		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{
 			Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch,
 			HandlerVersions: op.HandlerVersions, Workflows: op.Workflows, DerivesKeys: op.DerivesKeys, IsolateCrashes: op.IsolateCrashes,
+			Language: op.Language,
 		})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
 	})
@@ -122,7 +129,7 @@ func (h *harness) retryCall(t *rapid.T, id string) *call {
 	}
 	op := model.ReleaseForRetry{Completion: h.held(t, id), Retry: registry.Retry{NotBefore: h.moment(t)}}
 	if rapid.Bool().Draw(t, "failed") {
-		op.Retry.Failure = &registry.RunFailure{Code: pick(t, []string{"a", "b"}, "code"), Message: "m"}
+		op.Retry.Failure = &registry.RunFailure{Code: pick(t, []string{"a", "b", "journal_outdated"}, "code"), Message: "m"}
 		op.Retry.Uncounted = h.position().Format >= 4 && sometimes(t, "uncounted")
 	}
 	if op.Retry == (registry.Retry{}) && h.position().Format >= 3 {

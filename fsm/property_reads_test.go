@@ -174,7 +174,8 @@ func (h *harness) checkTime(t *rapid.T) {
 			t.Fatalf("the machine needs time: %v, in %d ms, something runs on it: %v, the leader has work: %v", needed, dueMs, needs, urgent)
 		}
 		for _, claim := range claimants() {
-			v, kinds, queue := v.WithHandlers(&fsm.ClaimNextLease{HandlerVersions: claim.HandlerVersions, DerivesKeys: claim.DerivesKeys, Workflows: claim.Workflows}), claim.Kinds, h.model.ReadyFor(claim)
+			handlers := &fsm.ClaimNextLease{HandlerVersions: claim.HandlerVersions, DerivesKeys: claim.DerivesKeys, Workflows: claim.Workflows, Language: claim.Language}
+			v, kinds, queue := v.WithHandlers(handlers), claim.Kinds, h.model.ReadyFor(claim)
 			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]); v.AnyReady(kinds) != ready {
 				t.Fatalf("of %q something is ready: %v, the model says %v", kinds, v.AnyReady(kinds), ready)
 			}

@@ -71,6 +71,16 @@ type WorkerList struct {
 	KindAllowed *bool `json:"kind_allowed,omitempty"`
 	// Outdated counts the workers that claim without [ClaimNextRequest.DerivesKeys].
 	Outdated uint64 `json:"outdated,omitempty"`
+	// Unreplayable counts the ready plain jobs whose journals no worker can replay. It is empty unless Complete.
+	Unreplayable []JournalCount `json:"unreplayable,omitempty"`
+}
+
+// JournalCount counts the ready jobs of a kind that have a [ProcessRuns.Journal].
+type JournalCount struct {
+	Kind string `json:"kind"`
+	// Language is the one that a claim must declare. It is empty for [JournalTrace].
+	Language string `json:"language,omitempty"`
+	Ready    uint64 `json:"ready"`
 }
 
 // HandlerVersionCount counts the jobs and workers that have one handler version of a kind. The jobs are
@@ -82,7 +92,7 @@ type HandlerVersionCount struct {
 	// Unsuccessful counts the retained jobs that have failed, or were canceled or abandoned. They keep
 	// their version if they are continued.
 	Unsuccessful uint64 `json:"unsuccessful"`
-	// Workers counts the workers that give this version to new jobs. It omits those from which the leader
+	// Workers counts the workers whose handlers have this version. It omits those from which the leader
 	// has seen no claim.
 	Workers uint64 `json:"workers"`
 	// NeedsNewerWorker means that there are unfinished jobs, and that the kind has workers, all with lower

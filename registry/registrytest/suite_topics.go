@@ -46,6 +46,7 @@ var topics = []topic{
 	{"Keys", needing(NeedsKeys, keyChecks)},
 	{"Prefetch and shared appends", needing(NeedsAppender, prefetchChecks)},
 	{"Handler versions", needing(NeedsReplay, handlerVersionChecks)},
+	{"Languages", needing(NeedsReplay, languageChecks)},
 	{"Suspensions and cleanups", needing(NeedsReplay, replayStateChecks)},
 	{"Permits", needing(NeedsPermits, permitChecks)},
 	{"Budgets", needing(NeedsPermits, budgetChecks)},

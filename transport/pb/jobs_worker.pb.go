@@ -35,7 +35,7 @@ const (
 	JobCallType_JOB_CALL_TYPE_SELECT      JobCallType = 7
 	// Something that this API cannot replay. It matches no call.
 	JobCallType_JOB_CALL_TYPE_OTHER JobCallType = 8
-	// Only the journal of a workflow has the following types.
+	// Only a journal with turns has the following types.
 	JobCallType_JOB_CALL_TYPE_TURNS        JobCallType = 9
 	JobCallType_JOB_CALL_TYPE_CANCELLATION JobCallType = 10
 	JobCallType_JOB_CALL_TYPE_CONTINUE     JobCallType = 11
@@ -241,7 +241,10 @@ type JobWorker struct {
 	// The workflows that it runs.
 	Workflows []*JobWorkflowHandler `protobuf:"bytes,9,rep,name=workflows,proto3" json:"workflows,omitempty"`
 	// Lets other workers on its host prove its death, and reclaim its jobs. Send the same in every call.
-	Liveness      *LeaseOwnerLiveness `protobuf:"bytes,10,opt,name=liveness,proto3" json:"liveness,omitempty"`
+	Liveness *LeaseOwnerLiveness `protobuf:"bytes,10,opt,name=liveness,proto3" json:"liveness,omitempty"`
+	// Such as "ruby": its plain handlers record turns, as workflows do. Without it, they record a trace,
+	// which is deprecated. Below storage format 8, a poll with a language fails with Unsupported.
+	Language      string `protobuf:"bytes,11,opt,name=language,proto3" json:"language,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +347,13 @@ func (x *JobWorker) GetLiveness() *LeaseOwnerLiveness {
 		return x.Liveness
 	}
 	return nil
+}
+
+func (x *JobWorker) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
 }
 
 // JobHandlerVersion makes the jobs of a kind that a worker starts strict.
@@ -902,7 +912,7 @@ type JobAttempt struct {
 	// Always true: the node moves the hint "traceback" into the details of its step, where no session token
 	// can read it. Workers of 0.7.0 send no such hint unless it is set.
 	TracebackHint bool `protobuf:"varint,27,opt,name=traceback_hint,json=tracebackHint,proto3" json:"traceback_hint,omitempty"`
-	// Present if the job runs as a workflow.
+	// Present if the attempt records turns: the job is a workflow, or the poll has declared a language.
 	Workflow *JobWorkflowAttempt `protobuf:"bytes,28,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	// Present if the job handles the failure of another.
 	FailureOf     *FailureLink `protobuf:"bytes,29,opt,name=failure_of,json=failureOf,proto3" json:"failure_of,omitempty"`
@@ -4034,7 +4044,7 @@ var File_holdfast_v1_jobs_worker_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a holdfast/v1/jobs_workflows.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xf3\x02\n" +
+	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a holdfast/v1/jobs_workflows.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\x8f\x03\n" +
 	"\tJobWorker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -4046,7 +4056,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x04hung\x18\b \x01(\rR\x04hung\x12=\n" +
 	"\tworkflows\x18\t \x03(\v2\x1f.holdfast.v1.JobWorkflowHandlerR\tworkflows\x12;\n" +
 	"\bliveness\x18\n" +
-	" \x01(\v2\x1f.holdfast.v1.LeaseOwnerLivenessR\bliveness\"A\n" +
+	" \x01(\v2\x1f.holdfast.v1.LeaseOwnerLivenessR\bliveness\x12\x1a\n" +
+	"\blanguage\x18\v \x01(\tR\blanguage\"A\n" +
 	"\x11JobHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\"z\n" +

@@ -84,7 +84,7 @@ func (x *JobWorkflowHandler) GetVersion() uint32 {
 	return 0
 }
 
-// JobWorkflowAttempt tells a worker to run the workflow of a job's kind, and not its plain handler.
+// JobWorkflowAttempt tells a worker to record turns, and to run the workflow of a job's kind unless plain is set.
 type JobWorkflowAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster's time when the job was leased.
@@ -95,7 +95,11 @@ type JobWorkflowAttempt struct {
 	StartedMs uint64 `protobuf:"varint,3,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
 	// The job was continued only to finish an undo. A worker fails it with invalid_step instead of
 	// starting a step, child or question outside a cleanup.
-	UndoOnly      bool `protobuf:"varint,4,opt,name=undo_only,json=undoOnly,proto3" json:"undo_only,omitempty"`
+	UndoOnly bool `protobuf:"varint,4,opt,name=undo_only,json=undoOnly,proto3" json:"undo_only,omitempty"`
+	// Present if the worker is to run the kind's plain handler.
+	Plain *bool `protobuf:"varint,5,opt,name=plain,proto3,oneof" json:"plain,omitempty"`
+	// Present if a worker without a language has recorded calls, and no write has listed them yet.
+	WithoutTurns  *bool `protobuf:"varint,6,opt,name=without_turns,json=withoutTurns,proto3,oneof" json:"without_turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -154,6 +158,20 @@ func (x *JobWorkflowAttempt) GetStartedMs() uint64 {
 func (x *JobWorkflowAttempt) GetUndoOnly() bool {
 	if x != nil {
 		return x.UndoOnly
+	}
+	return false
+}
+
+func (x *JobWorkflowAttempt) GetPlain() bool {
+	if x != nil && x.Plain != nil {
+		return *x.Plain
+	}
+	return false
+}
+
+func (x *JobWorkflowAttempt) GetWithoutTurns() bool {
+	if x != nil && x.WithoutTurns != nil {
+		return *x.WithoutTurns
 	}
 	return false
 }
@@ -322,13 +340,17 @@ const file_holdfast_v1_jobs_workflows_proto_rawDesc = "" +
 	"\x12JobWorkflowHandler\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\rR\aversion\"\x85\x01\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"\xe6\x01\n" +
 	"\x12JobWorkflowAttempt\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x1c\n" +
 	"\tcontinued\x18\x02 \x01(\bR\tcontinued\x12\x1d\n" +
 	"\n" +
 	"started_ms\x18\x03 \x01(\x04R\tstartedMs\x12\x1b\n" +
-	"\tundo_only\x18\x04 \x01(\bR\bundoOnly\"\x9c\x01\n" +
+	"\tundo_only\x18\x04 \x01(\bR\bundoOnly\x12\x19\n" +
+	"\x05plain\x18\x05 \x01(\bH\x00R\x05plain\x88\x01\x01\x12(\n" +
+	"\rwithout_turns\x18\x06 \x01(\bH\x01R\fwithoutTurns\x88\x01\x01B\b\n" +
+	"\x06_plainB\x10\n" +
+	"\x0e_without_turns\"\x9c\x01\n" +
 	"\bJobTurns\x12\x14\n" +
 	"\x05write\x18\x01 \x01(\x04R\x05write\x12\x16\n" +
 	"\x06inputs\x18\x02 \x03(\tR\x06inputs\x12\x14\n" +
@@ -374,6 +396,7 @@ func file_holdfast_v1_jobs_workflows_proto_init() {
 	if File_holdfast_v1_jobs_workflows_proto != nil {
 		return
 	}
+	file_holdfast_v1_jobs_workflows_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

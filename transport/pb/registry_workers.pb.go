@@ -200,7 +200,7 @@ type HandlerVersionCount struct {
 	Unfinished uint64 `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	// The retained jobs that have failed, or were canceled or abandoned.
 	Unsuccessful uint64 `protobuf:"varint,4,opt,name=unsuccessful,proto3" json:"unsuccessful,omitempty"`
-	// The workers that give this version to new jobs.
+	// The workers whose handlers have this version.
 	Workers uint64 `protobuf:"varint,5,opt,name=workers,proto3" json:"workers,omitempty"`
 	// Set if there are unfinished jobs, and the kind has workers, all with lower versions or another sort
 	// of handler. False unless the list is complete.
@@ -375,7 +375,9 @@ type ListWorkersResponse struct {
 	// Unset without a kind or without authentication.
 	KindAllowed *bool `protobuf:"varint,8,opt,name=kind_allowed,json=kindAllowed,proto3,oneof" json:"kind_allowed,omitempty"`
 	// The number of workers that claim without derives_keys.
-	Outdated      uint64 `protobuf:"varint,9,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	Outdated uint64 `protobuf:"varint,9,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	// The ready plain jobs whose journals no worker can replay. Empty unless complete.
+	Unreplayable  []*JournalCount `protobuf:"bytes,10,rep,name=unreplayable,proto3" json:"unreplayable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -473,6 +475,75 @@ func (x *ListWorkersResponse) GetOutdated() uint64 {
 	return 0
 }
 
+func (x *ListWorkersResponse) GetUnreplayable() []*JournalCount {
+	if x != nil {
+		return x.Unreplayable
+	}
+	return nil
+}
+
+// JournalCount counts the ready jobs of a kind that only claims with one language, or without any, can take.
+type JournalCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Empty if they need a worker of 0.7.0.
+	Language      string `protobuf:"bytes,2,opt,name=language,proto3" json:"language,omitempty"`
+	Ready         uint64 `protobuf:"varint,3,opt,name=ready,proto3" json:"ready,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalCount) Reset() {
+	*x = JournalCount{}
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalCount) ProtoMessage() {}
+
+func (x *JournalCount) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalCount.ProtoReflect.Descriptor instead.
+func (*JournalCount) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *JournalCount) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *JournalCount) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
+}
+
+func (x *JournalCount) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
 // ReportWorkerRequest holds the arguments of ReportWorker.
 type ReportWorkerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -494,7 +565,7 @@ type ReportWorkerRequest struct {
 
 func (x *ReportWorkerRequest) Reset() {
 	*x = ReportWorkerRequest{}
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +577,7 @@ func (x *ReportWorkerRequest) String() string {
 func (*ReportWorkerRequest) ProtoMessage() {}
 
 func (x *ReportWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +590,7 @@ func (x *ReportWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ReportWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReportWorkerRequest) GetOwner() *LeaseOwnerIdentity {
@@ -580,7 +651,7 @@ type ReportWorkerResponse struct {
 
 func (x *ReportWorkerResponse) Reset() {
 	*x = ReportWorkerResponse{}
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +663,7 @@ func (x *ReportWorkerResponse) String() string {
 func (*ReportWorkerResponse) ProtoMessage() {}
 
 func (x *ReportWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +676,7 @@ func (x *ReportWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportWorkerResponse.ProtoReflect.Descriptor instead.
 func (*ReportWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{6}
 }
 
 var File_holdfast_v1_registry_workers_proto protoreflect.FileDescriptor
@@ -647,7 +718,7 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
 	"\n" +
-	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\x9f\x03\n" +
+	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xde\x03\n" +
 	"\x13ListWorkersResponse\x12-\n" +
 	"\aworkers\x18\x01 \x03(\v2\x13.holdfast.v1.WorkerR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1a\n" +
@@ -657,8 +728,14 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\twith_hung\x18\x06 \x01(\x04R\bwithHung\x12K\n" +
 	"\x10handler_versions\x18\a \x03(\v2 .holdfast.v1.HandlerVersionCountR\x0fhandlerVersions\x12&\n" +
 	"\fkind_allowed\x18\b \x01(\bH\x00R\vkindAllowed\x88\x01\x01\x12\x1a\n" +
-	"\boutdated\x18\t \x01(\x04R\boutdatedB\x0f\n" +
-	"\r_kind_allowed\"\xdf\x01\n" +
+	"\boutdated\x18\t \x01(\x04R\boutdated\x12=\n" +
+	"\funreplayable\x18\n" +
+	" \x03(\v2\x19.holdfast.v1.JournalCountR\funreplayableB\x0f\n" +
+	"\r_kind_allowed\"T\n" +
+	"\fJournalCount\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
+	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x14\n" +
+	"\x05ready\x18\x03 \x01(\x04R\x05ready\"\xdf\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -681,34 +758,36 @@ func file_holdfast_v1_registry_workers_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_workers_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_holdfast_v1_registry_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_holdfast_v1_registry_workers_proto_goTypes = []any{
 	(*Worker)(nil),               // 0: holdfast.v1.Worker
 	(*HandlerVersionCount)(nil),  // 1: holdfast.v1.HandlerVersionCount
 	(*ListWorkersRequest)(nil),   // 2: holdfast.v1.ListWorkersRequest
 	(*ListWorkersResponse)(nil),  // 3: holdfast.v1.ListWorkersResponse
-	(*ReportWorkerRequest)(nil),  // 4: holdfast.v1.ReportWorkerRequest
-	(*ReportWorkerResponse)(nil), // 5: holdfast.v1.ReportWorkerResponse
-	(*HandlerVersion)(nil),       // 6: holdfast.v1.HandlerVersion
-	(*WorkflowHandler)(nil),      // 7: holdfast.v1.WorkflowHandler
-	(ReadLevel)(0),               // 8: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),            // 9: holdfast.v1.WorkCount
-	(*LeaseOwnerIdentity)(nil),   // 10: holdfast.v1.LeaseOwnerIdentity
+	(*JournalCount)(nil),         // 4: holdfast.v1.JournalCount
+	(*ReportWorkerRequest)(nil),  // 5: holdfast.v1.ReportWorkerRequest
+	(*ReportWorkerResponse)(nil), // 6: holdfast.v1.ReportWorkerResponse
+	(*HandlerVersion)(nil),       // 7: holdfast.v1.HandlerVersion
+	(*WorkflowHandler)(nil),      // 8: holdfast.v1.WorkflowHandler
+	(ReadLevel)(0),               // 9: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),            // 10: holdfast.v1.WorkCount
+	(*LeaseOwnerIdentity)(nil),   // 11: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_registry_workers_proto_depIdxs = []int32{
-	6,  // 0: holdfast.v1.Worker.handler_versions:type_name -> holdfast.v1.HandlerVersion
-	7,  // 1: holdfast.v1.Worker.workflows:type_name -> holdfast.v1.WorkflowHandler
-	8,  // 2: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	7,  // 0: holdfast.v1.Worker.handler_versions:type_name -> holdfast.v1.HandlerVersion
+	8,  // 1: holdfast.v1.Worker.workflows:type_name -> holdfast.v1.WorkflowHandler
+	9,  // 2: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
 	0,  // 3: holdfast.v1.ListWorkersResponse.workers:type_name -> holdfast.v1.Worker
-	9,  // 4: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
-	9,  // 5: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
+	10, // 4: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
+	10, // 5: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
 	1,  // 6: holdfast.v1.ListWorkersResponse.handler_versions:type_name -> holdfast.v1.HandlerVersionCount
-	10, // 7: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	4,  // 7: holdfast.v1.ListWorkersResponse.unreplayable:type_name -> holdfast.v1.JournalCount
+	11, // 8: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_workers_proto_init() }
@@ -727,7 +806,7 @@ func file_holdfast_v1_registry_workers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_workers_proto_rawDesc), len(file_holdfast_v1_registry_workers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

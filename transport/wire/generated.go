@@ -1199,6 +1199,29 @@ func (d *decoder) handlerVersionCount(m *pb.HandlerVersionCount) registry.Handle
 	}
 }
 
+func journalCountToPB(in *registry.JournalCount) *pb.JournalCount {
+	out := new(pb.JournalCount)
+	fillJournalCount(out, in)
+	return out
+}
+
+func fillJournalCount(out *pb.JournalCount, in *registry.JournalCount) {
+	out.Kind = in.Kind
+	out.Language = in.Language
+	out.Ready = in.Ready
+}
+
+func (d *decoder) journalCount(m *pb.JournalCount) registry.JournalCount {
+	if m == nil {
+		return registry.JournalCount{}
+	}
+	return registry.JournalCount{
+		Kind:     m.Kind,
+		Language: m.Language,
+		Ready:    m.Ready,
+	}
+}
+
 func kindActivityToPB(in *registry.KindActivity) *pb.KindActivity {
 	out := new(pb.KindActivity)
 	fillKindActivity(out, in)
@@ -6184,6 +6207,7 @@ func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
 	out.HandlerVersions = rows(answer.HandlerVersions, fillHandlerVersionCount)
 	out.KindAllowed = answer.KindAllowed
 	out.Outdated = answer.Outdated
+	out.Unreplayable = rows(answer.Unreplayable, fillJournalCount)
 	return out
 }
 
@@ -6198,6 +6222,7 @@ func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, e
 	answer.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersionCount)
 	answer.KindAllowed = m.KindAllowed
 	answer.Outdated = m.Outdated
+	answer.Unreplayable = list(d, m.Unreplayable, "unreplayable", (*decoder).journalCount)
 	return answer, d.failure()
 }
 

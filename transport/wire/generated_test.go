@@ -48,6 +48,7 @@ var trips = []trip{
 	newTrip("finish", finishToPB, (*decoder).finish),
 	newTrip("handlerVersion", handlerVersionToPB, (*decoder).handlerVersion),
 	newTrip("handlerVersionCount", handlerVersionCountToPB, (*decoder).handlerVersionCount),
+	newTrip("journalCount", journalCountToPB, (*decoder).journalCount),
 	newTrip("kindActivity", kindActivityToPB, (*decoder).kindActivity),
 	newTrip("kindList", kindListToPB, (*decoder).kindList),
 	newTrip("label", labelToPB, (*decoder).label),

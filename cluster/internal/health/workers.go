@@ -37,6 +37,18 @@ func (c *Checker) Unmatched(kinds []registry.WorkCount) {
 	}
 }
 
+// Unreplayable is like [Checker.Unserved] for the plain jobs that only some workers can replay.
+func (c *Checker) Unreplayable(counts []registry.JournalCount) {
+	for _, k := range counts[:min(len(counts), maxUnservedFindings)] {
+		text := fmt.Sprintf("no worker of the kind %q can replay the journals of some of its jobs (%d ready)", rules.CutText(k.Kind, maxKindBytes), k.Ready)
+		advice := fmt.Sprintf("start a %q worker with the current client library and at least their handler version", k.Language)
+		if k.Language == "" {
+			advice = "run a worker of release 0.7.0 with at least their handler version until they have finished, or finish each by the names of its calls: holdfast job release --lenient ID"
+		}
+		c.add(registry.SeverityNotice, "workers", "", text, advice)
+	}
+}
+
 // HandlerVersions reports the unfinished jobs whose handler version is above that of every worker. It
 // gives a command instead of their IDs, which a monitor may not see.
 func (c *Checker) HandlerVersions(counts []registry.HandlerVersionCount) {

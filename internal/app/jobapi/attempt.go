@@ -62,7 +62,7 @@ func (s *Service) eachAttempt(ctx context.Context, field string, most int, lease
 			err = do(ctx, a, i)
 		}
 		statuses[i] = a.conclude(ctx, err)
-		if a.isWorkflow() && statuses[i].State == pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING {
+		if a.writesTurns() && statuses[i].State == pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING {
 			statuses[i].NowMs = nowMs
 		}
 	})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -13,6 +14,9 @@ import (
 // the whole journal. It needs no node.
 func RecordedAttempt(ctx context.Context, h *journal.History) (*pb.JobAttempt, error) {
 	job := rehearsal.Reopened(h.Record)
+	if !rules.HasTurns(&job) { // the worker of a check declares no language
+		job.Runs.Language = ""
+	}
 	lease := &pb.JobLease{JobId: job.ID, Token: "rehearsal", FencingToken: rehearsal.FencingToken, Inherited: uint64(len(h.Events))}
 	attempt := attemptOf(&job, lease, job.Runs.Attempts)
 	attempt.Traced, attempt.ConfirmStart = true, false

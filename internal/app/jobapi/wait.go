@@ -51,7 +51,7 @@ func recorded(entry *journal.Entry, ready journal.Readiness) progress {
 
 // wait resolves the waits of a request, and suspends the job if none is over.
 func (d *advance) wait(ctx context.Context) error {
-	if d.isWorkflow() {
+	if d.writesTurns() {
 		return d.waitInWorkflow(ctx)
 	}
 	d.nowMs = d.node.NowMs()
@@ -224,7 +224,7 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *journal.Entry) (progress, error) {
 	child, err := jobs.ReadChild(ctx, d.node, &d.job, spawn.Child)
 	// A child that has finished during this request must not overtake a timer that has become due too.
-	if child == nil || d.isWorkflow() && child.EndedAtMs > d.nowMs {
+	if child == nil || d.writesTurns() && child.EndedAtMs > d.nowMs {
 		return unrecorded(jobs.WaitState{Condition: jobs.ChildCondition(spawn.Child)}), err
 	}
 	p := unrecorded(jobs.WaitState{Outcome: child.Outcome(path, spawn), Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}})

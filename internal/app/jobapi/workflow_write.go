@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// This file stores the inputs of a workflow, and the entry that lists them. Spec 17.3.
+// This file stores the inputs of a workflow, or of a plain handler with a language, and the entry that
+// lists them. Spec 17.3.
 
 const (
 	maxCallsBytes   = 32 << 10
@@ -21,7 +22,7 @@ const (
 	maxDigestBytes  = 64
 )
 
-func (a *attempt) isWorkflow() bool { return a.job.Runs.Workflow != "" }
+func (a *attempt) writesTurns() bool { return rules.WritesTurns(&a.job) }
 
 // mustBeListed reports whether the outcome of a record may be stored only together with its turns entry.
 func mustBeListed(r *pb.JobRecord) bool {
@@ -71,15 +72,15 @@ func hasWaits(in *pb.JobAdvance) bool {
 	return len(in.Waits) > 0 || in.UntilMs > 0 || in.WaitChanges != nil
 }
 
-// checkSort fails a job whose worker runs it with the other sort of handler.
+// checkSort fails a job whose worker follows the other protocol.
 func (d *advance) checkSort() error {
 	ofWorkflow := func(r *pb.JobRecord) bool { return r.Digest != "" || r.GetInterrupted().GetTurn() > 0 }
 	isSelect := func(w *pb.JobWait) bool { return len(w.Members) > 0 }
 	switch in := d.in; {
-	case !d.isWorkflow() && (in.Turns != nil || in.UntilMs > 0 || in.WaitChanges != nil || slices.ContainsFunc(in.Records, ofWorkflow)):
-		return jobs.Fatal(rules.FailureInvalidStep, "the job is not a workflow, so its worker must not send turns, until_ms, wait_changes, digest or turn")
-	case d.isWorkflow() && (len(in.Trace) > 0 || in.Provisional || slices.ContainsFunc(in.Waits, isSelect)):
-		return jobs.Fatal(rules.FailureInvalidStep, "the job is a workflow, so its worker must not send trace, provisional or members")
+	case !d.writesTurns() && (in.Turns != nil || in.UntilMs > 0 || in.WaitChanges != nil || slices.ContainsFunc(in.Records, ofWorkflow)):
+		return jobs.Fatal(rules.FailureInvalidStep, "the job is not a workflow and its poll has declared no language, so its worker must not send turns, until_ms, wait_changes, digest or turn")
+	case d.writesTurns() && (len(in.Trace) > 0 || in.Provisional || slices.ContainsFunc(in.Waits, isSelect)):
+		return jobs.Fatal(rules.FailureInvalidStep, "the attempt records turns, so its worker must not send trace, provisional or members")
 	}
 	return nil
 }

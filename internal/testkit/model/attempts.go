@@ -149,7 +149,11 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 	if p.State == registry.StateRunning && !p.Lease.Over {
 		p.wake()
 	}
-	if op.Retry.Failure != nil {
+	if outdates(op, p) {
+		s.failAs(p, *op.Retry.Failure, true)
+		p.wake()
+		p.Runs.Journal, p.Runs.Language = registry.JournalTrace, ""
+	} else if op.Retry.Failure != nil {
 		s.failAs(p, *op.Retry.Failure, op.Retry.Uncounted)
 	} else if op.Retry.NotBefore == (registry.Moment{}) {
 		s.releaseUnproven(p)
@@ -161,6 +165,7 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 		if !p.InheritsVersion {
 			p.Runs.Workflow, p.Runs.HandlerVersion = "", p.lowestVersion()
 		}
+		p.Runs.Language = p.markedLanguage()
 	}
 	s.release(p)
 	if op.Retry.NotBefore != (registry.Moment{}) && p.State == registry.StateRunning && p.CleanupEndMs == 0 {
@@ -246,6 +251,9 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 			p.LostLeases = min(1, p.LostLeases)
 		}
 		p.Runs.Lenient = p.Runs.Lenient || op.Change.Lenient
+		if op.Change.Lenient && p.Runs.Journal == registry.JournalTrace {
+			p.Runs.Journal = ""
+		}
 		s.changed(p)
 		return p.recordAnswer()
 	})

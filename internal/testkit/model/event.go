@@ -88,12 +88,18 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 	if request.Replay != nil {
 		e.ReplayKey = request.Replay.Key
 	}
+	if recordsCall(op) && p.Runs.Journal == registry.JournalTurns && !p.Lease.HasLanguage { // A25
+		return p.refuseFence()
+	}
 	child := s.failedChild(p, e) // A34
 	if child != nil && (child.State == registry.StateRunning || child.State == registry.StateCompleted) {
 		return refuse(registry.CodeLifeEnded, child.Registration.ID)
 	}
 	if e.Large, ok = s.adopt(op.ProcessID, request.Large); !ok { // spec 11.1
 		return refuse(registry.CodeNotFound, op.ProcessID)
+	}
+	if recordsCall(op) && p.Lease.HasLanguage {
+		p.Runs.Journal = registry.JournalTurns
 	}
 	before := s.Revision
 	p.withdrawText(e)

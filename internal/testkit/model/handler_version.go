@@ -15,12 +15,14 @@ type Needs struct {
 	LargeValues bool
 	Workflow    string
 	Begun       bool
+	Journal     string
+	Language    string
 }
 
 func (s *State) needs(p *Process) Needs {
 	return Needs{
 		p.Registration.Identity.Kind, p.Runs.HandlerVersion, p.derivesKeys() || p.Successor != nil, p.isSuspect(), p.hasLargeValues(),
-		p.languageOfVersion(), s.HasWorkflows && p.keepsItsHandler(),
+		p.languageOfVersion(), s.HasWorkflows && p.keepsItsHandler(), p.Runs.Journal, p.markedLanguage(),
 	}
 }
 
@@ -38,7 +40,7 @@ func (op ClaimNext) versionFor(kind string) uint32 {
 }
 
 func (s *State) meets(op ClaimNext, n Needs) bool {
-	if n.Suspect && s.RunsSuspect(op) || n.LargeValues && !op.LargeValues {
+	if n.Suspect && s.RunsSuspect(op) || n.LargeValues && !op.LargeValues || !op.replaysJournal(n) {
 		return false
 	}
 	return (len(op.Kinds) == 0 || slices.Contains(op.Kinds, n.Kind)) && op.hasHandler(n) && (op.DerivesKeys || !n.DerivedKeys)

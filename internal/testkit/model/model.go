@@ -177,6 +177,8 @@ type Lease struct {
 	LostBefore uint8
 	// Bound is how many holders the holder's AcquireLock has allowed, or 0.
 	Bound uint32
+	// HasLanguage is true if a claim with a language got it for a plain handler.
+	HasLanguage bool
 }
 
 // Answer is the response to a call. If Code is 0, the field for the method's result is set.

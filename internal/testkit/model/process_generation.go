@@ -48,6 +48,9 @@ func (op ContinueProcess) step(s *State) Answer {
 		if !op.How.Restart && s.HasVersions {
 			p.InheritsVersion, p.Runs.HandlerVersion, p.Runs.Lenient = old.hasItsVersion(), old.Runs.HandlerVersion, old.Runs.Lenient
 			p.Runs.Workflow = old.languageOfVersion()
+			if language := old.markedLanguage(); language != "" {
+				p.Runs.Journal, p.Runs.Language = registry.JournalTurns, language
+			}
 		}
 		lives := append(slices.Clone(old.PastLives), registry.PastLife{
 			Life: old.Life, State: old.State, Code: old.Output.Code, Message: firstBytes(old.Output.Message, 256), EndedAtMs: old.recordAnswer().Record.EndedAtMs,

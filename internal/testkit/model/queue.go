@@ -23,6 +23,7 @@ type ClaimNext struct {
 	DerivesKeys     bool                       `json:",omitempty"`
 	IsolateCrashes  bool                       `json:",omitempty"`
 	LargeValues     bool                       `json:",omitempty"`
+	Language        string                     `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
@@ -42,6 +43,9 @@ func (op ClaimNext) step(s *State) Answer {
 		}
 		p.Runs.Workflow, p.Runs.HandlerVersion = op.markOf(p)
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
+		if p.Runs.Workflow == "" {
+			p.Runs.Language, p.Lease.HasLanguage = op.Language, op.Language != ""
+		}
 		s.Revision = before + 1 // one write
 		if op.IsolateCrashes && s.HasVersions {
 			p.Lease.Isolated, p.Lease.LostBefore, p.LostLeases = true, p.LostLeases, 0
