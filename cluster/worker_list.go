@@ -146,7 +146,7 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 	}
 	offered := offersOf(live)
 	if list.Complete {
-		list.Unmatched, list.Unreplayable = n.unmatched(offered, wanted)
+		list.Unmatched, list.Unreplayable = offered.unmatched(n.replica.machine, wanted)
 	}
 	list.HandlerVersions = n.versionCounts(offered, wanted, list.Complete)
 	return list, nil

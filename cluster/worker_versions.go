@@ -84,11 +84,12 @@ func (all offers) workersByVersion(kind string) map[handlerID]map[workerID]bool 
 // unmatched counts the ready jobs of the wanted kinds for which some workers have the handler version,
 // and none of these has the client library. It also counts those for whose journals no worker has both
 // the language and the version.
-func (n *Node) unmatched(all offers, wanted func(kind string) bool) (counts []registry.WorkCount, journals []registry.JournalCount) {
-	n.replica.machine.Read(func(v fsm.View) {
+func (all offers) unmatched(machine *fsm.Machine, wanted func(kind string) bool) (counts []registry.WorkCount, journals []registry.JournalCount) {
+	machine.Read(func(v fsm.View) {
 		for _, queued := range v.WorkCounts(registry.MaxWorkCounts, wanted) {
 			journals = append(journals, v.Unreplayable(queued.Kind, func(language string, version uint32) bool {
-				return all.any(queued.Kind, func(o offer) bool {
+				// Workers may be scaled to zero, and a missing version has a finding of its own.
+				return language != "" && !all.mayTake(queued.Kind, "", version, false) || all.any(queued.Kind, func(o offer) bool {
 					return o.mayQualify(queued.Kind, "", version, false) && (o.handlers == nil || o.handlers.language == language)
 				})
 			})...)

@@ -224,10 +224,10 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		if c.Lenient {
 			runs := p.runs()
 			runs.Lenient = true
-			if runs.Journal == registry.JournalTrace {
-				runs.Journal = ""
-			}
 			p.setRuns(runs)
+		}
+		if p.runs().Journal == registry.JournalTrace && (c.Lenient || c.NotBefore != nil) { // corrected code may now fit
+			p.setJournal("", "")
 		}
 		return registers || c.NotBefore != nil || c.Lenient, nil
 	})

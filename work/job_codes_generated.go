@@ -53,8 +53,8 @@ const (
 	// an agent a different prompt, or had no time to wait for a native timer; or the calls or
 	// arguments of a workflow differed from those in its journal.
 	FailureReplayDiverged = "replay_diverged"
-	// FailureJournalOutdated means that a worker of release 0.7.0 or earlier began the job, and its
-	// journal does not determine the order in which to replay the calls.
+	// FailureJournalOutdated means that a worker of release 0.7.0 or earlier began the job, and a
+	// current worker cannot replay its journal exactly.
 	FailureJournalOutdated = "journal_outdated"
 	// FailureNotDeterministic means that the code of a workflow did I/O, took a lock, started a thread
 	// or native timer, was woken from outside, or can never be woken.

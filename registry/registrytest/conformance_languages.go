@@ -106,7 +106,7 @@ var languageChecks = []Check{
 		},
 	},
 	{
-		Name: "an outdated journal goes at once to claims without a language, until it is lenient or continued",
+		Name: "an outdated journal goes at once to claims without a language, until it is released or continued",
 		Why:  "spec A25: the release uses no attempt",
 		check: func(s *scene) {
 			id := s.journaled("job")
@@ -119,6 +119,8 @@ var languageChecks = []Check{
 
 			s.complete(id, failed("down"))
 			s.goOn(id, registry.Continuation{})
+			s.giveBack(s.claimedIn("go", id), outdated)
+			s.update(id, registry.ProcessUpdate{NotBefore: new(registry.Moment)})
 			s.giveBack(s.claimedIn("go", id), outdated)
 			s.update(id, registry.ProcessUpdate{Lenient: true})
 			s.giveBack(s.claimedIn("go", id), outdated)

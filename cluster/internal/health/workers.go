@@ -37,15 +37,15 @@ func (c *Checker) Unmatched(kinds []registry.WorkCount) {
 	}
 }
 
-// Unreplayable is like [Checker.Unserved] for the plain jobs that only some workers can replay.
+// Unreplayable warns of the plain jobs that an upgrade or a rollback of workers has left behind.
 func (c *Checker) Unreplayable(counts []registry.JournalCount) {
 	for _, k := range counts[:min(len(counts), maxUnservedFindings)] {
 		text := fmt.Sprintf("no worker of the kind %q can replay the journals of some of its jobs (%d ready)", rules.CutText(k.Kind, maxKindBytes), k.Ready)
 		advice := fmt.Sprintf("start a %q worker with the current client library and at least their handler version", k.Language)
 		if k.Language == "" {
-			advice = "run a worker of release 0.7.0 with at least their handler version until they have finished, or finish each by the names of its calls: holdfast job release --lenient ID"
+			advice = "run a worker of release 0.7.0 with at least their handler version until they have finished; list them with: holdfast job outdated"
 		}
-		c.add(registry.SeverityNotice, "workers", "", text, advice)
+		c.add(registry.SeverityWarning, "workers", "", text, advice)
 	}
 }
 

@@ -89,14 +89,19 @@ func TestPlainTurns_AtMostOnceCannotWait(t *testing.T) {
 	a.get("j").has(`{"state": "failed", "error": {"code": "cannot_wait"}}`)
 }
 
-func TestPlainTurns_AdoptsASequentialJournal(t *testing.T) {
+func TestPlainTurns_LeavesASequentialJournalToTheWorker(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	old := a.poll()
 	old.advance(`"records": [{"path": "a", "result": 1}], "trace": [{"type": "called", "path": "a"}]`)
 	old.finish(`"release": true`)
 	x := a.plainRun(`{"workflow": {"without_turns": true}, "journal": [{"path": "a"}]}`)
-	a.expectJournal("j", "")
+	x.finish(`"failure": {"code": "journal_outdated"}`)
+	a.expectJournal("j", registry.JournalTrace)
+
+	_, err := a.registry.UpdateProcess(t.Context(), "j", registry.ProcessUpdate{Lenient: true})
+	check(t, err)
+	x = a.plainRun(`{"workflow": {"without_turns": true}}`)
 	x.write(``, "a").has(`{"turns": {"inputs": ["a"]}}`)
 	x.finish(`"release": true`)
 	a.plainRun(`{"workflow": {"without_turns": null}}`)

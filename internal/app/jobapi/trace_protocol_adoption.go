@@ -2,7 +2,6 @@ package jobapi
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -25,6 +24,6 @@ func (s *Service) adopt(ctx context.Context, job *registry.ProcessRecord, out *p
 	if reason == "" || job.Runs.Lenient {
 		return true, nil
 	}
-	failure := &registry.RunFailure{Code: rules.FailureJournalOutdated, Message: journal.Truncate(fmt.Sprintf("the journal has %s, which only a worker of 0.7.0 can replay", reason))}
+	failure := &registry.RunFailure{Code: rules.FailureJournalOutdated, Message: journal.Truncate(journal.OutdatedMessage("it has " + reason))}
 	return false, s.node.ReleaseForRetry(ctx, (&attempt{lease: out.Lease}).completion(), registry.Retry{Failure: failure, Uncounted: true})
 }

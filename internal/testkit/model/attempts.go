@@ -251,7 +251,7 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 			p.LostLeases = min(1, p.LostLeases)
 		}
 		p.Runs.Lenient = p.Runs.Lenient || op.Change.Lenient
-		if op.Change.Lenient && p.Runs.Journal == registry.JournalTrace {
+		if (op.Change.Lenient || op.Change.NotBefore != nil) && p.Runs.Journal == registry.JournalTrace {
 			p.Runs.Journal = ""
 		}
 		s.changed(p)

@@ -57,6 +57,8 @@ var reached = map[string]string{
 	"spec 9.6 fixes whose children can be replaced": `EventProgress="work.progress"`,
 	"spec A25 fixes the handler version of a job, and 9.3 its idempotency keys": `
 		VersionFormat=4 EventStep="work.step" KeyScope IdempotencyKey`,
+	"spec A25 fixes what marks the journal of a plain job": `
+		MarksJournal JournalTurns="turns" JournalTrace="trace" FailureJournalOutdated="journal_outdated"`,
 	"spec 17.1 fixes which handler gets a job, and the cleanup timeout of a workflow": `
 		WorkflowFormat=5 HandlersFor Handlers.Replays CleanupMs`,
 	"spec 9 fixes the event type of a signal and the replay key of a note": `

@@ -120,8 +120,8 @@ var groups = []group{{
 		remedy: "[Raise the version and branch on it, or roll back](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded: it is lenient, it had other arguments or items under another version, or a Python argument has gained fields with defaults",
 	}, {
 		name:   "journal_outdated",
-		cause:  "a worker of release 0.7.0 or earlier began the job, and its journal does not determine the order in which to replay the calls",
-		remedy: "The job uses no attempt, and goes only to workers of 0.7.0: keep one running until such jobs have finished. Or finish the job by the names of its calls, with `holdfast job release --lenient`",
+		cause:  "a worker of release 0.7.0 or earlier began the job, and a current worker cannot replay its journal exactly",
+		remedy: "The job uses no attempt, and goes only to workers of 0.7.0: [keep one running](../operations/upgrades.md#drain-the-jobs-that-need-an-old-worker) until such jobs have finished. After a fix of the code, `holdfast job release` lets a current worker try again. With `--lenient`, that worker finishes the job by the names of its calls",
 	}, {
 		name:   "not_deterministic",
 		cause:  "the code of a workflow did I/O, took a lock, started a thread or native timer, was woken from outside, or can never be woken",
