@@ -10,17 +10,17 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 )
 
-// addTraceback completes the failure of a handler, or of a step's function if that is not nil. An error has no
-// stack unless it prints one, so a step falls back on its function and the stack of its call.
-func (w *Worker) addTraceback(failure *jobs.Failure, err error, function any) {
+// addTraceback completes the failure of a handler or step. An error has no stack unless it prints one, so a
+// step falls back on the result of callersOf.
+func (w *Worker) addTraceback(failure *jobs.Failure, err error, callers []uintptr) {
 	switch {
 	case w.noTracebacks && failure.Code == FailurePanic:
 		failure.Message, _, _ = strings.Cut(failure.Message, "\n\ngoroutine ")
 	case w.noTracebacks || failure.Code == FailurePanic: // the message has the stack
 	default:
 		failure.Traceback = printedStack(err)
-		if failure.Traceback == "" && function != nil {
-			failure.Traceback = callStack(function)
+		if failure.Traceback == "" && callers != nil {
+			failure.Traceback = formatCallers(callers)
 		}
 	}
 }
@@ -39,12 +39,17 @@ func printedStack(err error) string {
 	return ""
 }
 
-// callStack returns a function's first line and the application's frames of the calling goroutine.
-func callStack(function any) string {
-	const maxFrames = 64
-	callers := make([]uintptr, maxFrames)
+// callersOf returns the start of a step's function, and the stack of the goroutine that is making the call.
+// The function itself runs on another one.
+func callersOf(function any) []uintptr {
+	var callers [32]uintptr
 	callers[0] = reflect.ValueOf(function).Pointer() + 1 // a frame has the address after its instruction
-	frames := runtime.CallersFrames(callers[:1+runtime.Callers(1, callers[1:])])
+	return callers[:1+runtime.Callers(2, callers[1:])]
+}
+
+// formatCallers lists the application's frames.
+func formatCallers(callers []uintptr) string {
+	frames := runtime.CallersFrames(callers)
 	ours := reflect.TypeFor[Run]().PkgPath()
 	var text strings.Builder
 	for more := true; more; {

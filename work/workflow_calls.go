@@ -143,7 +143,9 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 		send := func(ctx context.Context) (any, error) {
 			return round{n: latest.N, number: latest.Number()}.send(ctx, h.attempt, previous, timeOf(h.NowMs()), within, prompt.Send)
 		}
-		return h.newStep(execution, send, h.optionsOf(stepCall{function: prompt.Send, result: reflect.TypeFor[int64]()}))
+		o := h.optionsOf(stepCall{result: reflect.TypeFor[int64]()})
+		o.callers = callersOf(prompt.Send)
+		return h.newStep(execution, send, o)
 	}
 	if w.Make(ctx, made) {
 		rejectIf(w, name, checkLoss("payload", prompt.Payload))

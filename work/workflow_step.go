@@ -33,6 +33,9 @@ func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
 		return h.current().newStep(execution, fn, o)
 	}
 	w.Make(ctx, made)
+	if h.current().loop.Journal.Outcome(made.Path) == nil { // a replayed step needs no traceback
+		o.callers = callersOf(step.function)
+	}
 	w.AwaitStep(made)
 	return h.resultOfCall(made, func(c *baseCall, outcome *journal.Entry) (any, error) {
 		return c.decodeResult(o.result, outcome)

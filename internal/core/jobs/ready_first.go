@@ -44,7 +44,7 @@ func (c candidate) isSingleChild() bool {
 		return false
 	}
 	outcome := c.offers[0].Outcome
-	return outcome.Kind == journal.KindJoined || outcome.Child != ""
+	return outcome.Kind == journal.KindJoined || outcome.Kind == journal.KindCounted || outcome.Child != ""
 }
 
 // ReadyFirst returns the waits whose outcomes the workflow gets next, or reports that its unnamed timer
