@@ -15,6 +15,8 @@ import (
 
 // travelAgency runs the trip of the guide to failed jobs. Its shipment and its undo fail the first time.
 type travelAgency struct {
+	plain bool
+
 	mu sync.Mutex
 	// keys has the idempotency key of each run of each step.
 	keys map[string][]string
@@ -49,7 +51,11 @@ func (a *travelAgency) trip(ctx context.Context, run *work.Run, _ any) (any, err
 func (a *travelAgency) ends(d *desk, state registry.ProcessState, runs string) {
 	d.t.Helper()
 	w := work.NewWorker(d.Registry)
-	work.HandleWorkflow(w, "trip", a.trip)
+	if a.plain {
+		work.Handle(w, "trip", a.trip)
+	} else {
+		work.HandleWorkflow(w, "trip", a.trip)
+	}
 	ctx, stop := context.WithCancel(d.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = w.Run(ctx) })
@@ -69,12 +75,18 @@ func (a *travelAgency) ends(d *desk, state registry.ProcessState, runs string) {
 }
 
 func TestJobContinue_FailedUndo(t *testing.T) {
+	t.Run("workflow", func(t *testing.T) { testFailedUndo(t, false) })
+	t.Run("plain job", func(t *testing.T) { testFailedUndo(t, true) })
+}
+
+func testFailedUndo(t *testing.T, plain bool) {
 	d := newDesk(t)
 	d.Registry = memory.New() // a worker needs a clock that runs
-	agency := &travelAgency{keys: make(map[string][]string)}
+	agency := &travelAgency{plain: plain, keys: make(map[string][]string)}
 	d.must("job", "submit", "trip", "null", "--id", "trip-8")
 	const firstRuns = "map[hotel:1 pay:1 refund:1 ship:1 undo hotel:1]"
 	agency.ends(d, registry.StateFailed, firstRuns)
+	d.sees("job get trip-8", "recorded failures ship, undo hotel")
 	d.shows(t, "job continue trip-8", `first finish it: .* --rerun \W?undo hotel`)
 
 	showsPlan := func(got outcome) {
