@@ -5,17 +5,18 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // plainVerdict needs no rehearsal, which would repeat the handler's I/O. It assumes that whatever has followed
-// an input has depended on that input, except in another item of a map. Spec 18.4.
+// an input has depended on that input, except in another item of a map. Spec 21.4.
 func (r *replay) plainVerdict(escaped, failures []journal.Path) *Verdict {
 	verdict := new(Verdict)
 	handledAll := len(escaped) == 0
 	withdrawn := setOf(escaped)
 	for _, path := range failures {
 		_, delivered := r.turnOf[path]
-		withdrawn[path] = withdrawn[path] || handledAll || !delivered
+		withdrawn[path] = withdrawn[path] || handledAll || !delivered || r.isUnhandledDenial(path)
 	}
 	firstTurn := r.ending.turn
 	for _, path := range r.delivered {
@@ -42,12 +43,20 @@ func (r *replay) plainVerdict(escaped, failures []journal.Path) *Verdict {
 	return verdict
 }
 
+// isUnhandledDenial reports whether a budget has denied a call, and no other has followed. One raise is meant for all.
+func (r *replay) isUnhandledDenial(path journal.Path) bool {
+	outcome := r.journal.Outcome(path)
+	return outcome.Failure() && outcome.Error.Code == registry.FailureBudgetExhausted && r.reactionTo(path) == ""
+}
+
 // reactionTo returns the first call that may have begun, or that has taken a signal, because of an input.
 func (r *replay) reactionTo(input journal.Path) journal.Path {
 	turn := r.turnOf[input]
 	var failed *item
 	if c := r.callAt(input); c != nil {
 		failed = c.item
+	} else if t := r.timeouts[input]; t != nil {
+		failed = t.item
 	}
 	i := slices.IndexFunc(r.made, func(c *Call) bool {
 		tookSignal := c.Kind == journal.KindListen && c.Outcome != nil && c.endedTurn > turn
