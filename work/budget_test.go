@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -67,12 +66,6 @@ func TestBudget_IsKeptByAContinue(t *testing.T) {
 func TestBudget_OneContinueResumesEveryBranch(t *testing.T) {
 	branches := map[string]func(ctx context.Context, s script, name string) error{
 		"steps": func(ctx context.Context, s script, name string) error { return s.spend(ctx, name, 30, tokens(30)) },
-		"inner steps": func(ctx context.Context, s script, name string) error {
-			_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) {
-				return nil, s.spend(ctx, "inner", 30, tokens(30))
-			})
-			return err
-		},
 		"children": func(ctx context.Context, s script, name string) error {
 			_, err := work.Spawn[any](ctx, s.run, name, "job", nil).Await(ctx)
 			return err
@@ -84,13 +77,16 @@ func TestBudget_OneContinueResumesEveryBranch(t *testing.T) {
 				if s.run.ID() != "job" {
 					return nil, s.spend(ctx, "a", 30, tokens(30))
 				}
-				failures := make([]error, 6)
-				var group sync.WaitGroup
-				for i := range failures {
-					group.Go(func() { failures[i] = branch(ctx, s, fmt.Sprint(i)) })
+				var branches []*work.Future[any]
+				for i := range 6 {
+					branches = append(branches, work.Go(ctx, s.run, func(ctx context.Context) (any, error) { return nil, branch(ctx, s, fmt.Sprint(i)) }))
 				}
-				group.Wait()
-				return "done", cmp.Or(failures...)
+				var first error
+				for _, branch := range branches {
+					_, err := branch.Await(ctx)
+					first = cmp.Or(first, err)
+				}
+				return "done", first
 			}, func(s *scenario) {
 				s.fails(registry.FailureBudgetExhausted, "has 10 of 100 left")
 				s.raise(80)
@@ -108,13 +104,11 @@ func TestBudget_AStepThatWaitedIsNoReactionToADenial(t *testing.T) {
 		return nil, work.ReportUsage(ctx, work.Units{"tokens": 0})
 	}
 	play(t, func(ctx context.Context, s script) (any, error) {
-		var group sync.WaitGroup
-		defer group.Wait()
-		group.Go(func() { _, _ = work.Do(ctx, s.run, "slow", costsNothing, tokens(60)) })
-		time.Sleep(time.Millisecond)
-		group.Go(func() { _ = s.spend(ctx, "waiting", 0, tokens(60)) })
-		time.Sleep(time.Millisecond)
-		return "done", s.spend(ctx, "large", 200, tokens(200))
+		slow := work.Go(ctx, s.run, func(ctx context.Context) (any, error) { return work.Do(ctx, s.run, "slow", costsNothing, tokens(60)) })
+		waiting := work.Go(ctx, s.run, func(ctx context.Context) (any, error) { return nil, s.spend(ctx, "waiting", 0, tokens(60)) })
+		denied := s.spend(ctx, "large", 200, tokens(200))
+		_, err := work.All(ctx, slow, waiting)
+		return "done", cmp.Or(err, denied)
 	}, func(s *scenario) {
 		s.fails(registry.FailureBudgetExhausted, "large")
 		s.raise(200)
@@ -225,26 +219,25 @@ func TestBudget_TheCopyOfAChildKeepsEveryUnit(t *testing.T) {
 
 func TestBudget_ACleanupOverdraws(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (any, error) {
-			err := s.listen(ctx, "never")
-			if ctx.Err() == nil || errors.Is(err, work.ErrWaiting) {
-				return nil, err
-			}
-			return nil, cmp.Or(s.spend(context.WithoutCancel(ctx), "refund", 50, tokens(50)), err)
-		}, tokens(10))
+		err := cmp.Or(s.spend(ctx, "charge", 10, tokens(10)), s.listen(ctx, "never"))
+		return nil, cmp.Or(s.spend(context.WithoutCancel(ctx), "refund", 50, tokens(50)), err)
 	}, func(s *scenario) {
 		s.suspends()
 		check(t, work.Cancel(s.Context(), s.r, "job", "no longer needed"))
 		time.Sleep(time.Minute)
-		s.did("refund")
-		s.spent(70)
+		s.did("charge refund")
+		s.spent(60)
 	}, budgetOf(10), work.CleanupTimeout(time.Hour))
 }
 
 func TestReportUsage_CountsBeforeASuspension(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
-			return "done", cmp.Or(work.ReportUsage(ctx, work.Units{"tokens": 3}), s.shortNap(ctx))
+		return work.Do(ctx, s.run, "call", func(ctx context.Context) (string, error) {
+			err := work.ReportUsage(ctx, work.Units{"tokens": 3})
+			if s.note("call") == 1 {
+				return "", cmp.Or(err, work.Snooze(time.Minute))
+			}
+			return "done", err
 		}, tokens(40))
 	}, func(s *scenario) {
 		s.suspends()
@@ -286,20 +279,4 @@ func TestReportUsage_CorrectsAUnitRate(t *testing.T) {
 			t.Errorf("the steps started after %v", f.times)
 		}
 	})
-}
-
-func TestBudget_NestedEstimatesTakeTurns(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		_, err := work.Map(ctx, s.run, "all", make([]int, 2), 2, func(ctx context.Context, _ int) (any, error) {
-			return work.Do(ctx, s.run, "outer", func(ctx context.Context) (any, error) {
-				time.Sleep(time.Second)
-				return nil, cmp.Or(work.ReportUsage(ctx, work.Units{"tokens": 0}), s.spend(ctx, "inner", 1, tokens(40)))
-			}, tokens(40))
-		})
-		return "done", err
-	}, func(s *scenario) {
-		s.completes("done")
-		s.did("inner inner")
-		s.spent(2)
-	}, budgetOf(100))
 }

@@ -65,15 +65,15 @@ func TestStepTitle_IsStoredWithArgumentsAndSomeTracebacks(t *testing.T) {
 	})
 }
 
-func TestTraceback_OfAnInnerStepHidesTheWorkersFrames(t *testing.T) {
+func TestTraceback_OfAStepInABranchHidesTheWorkersFrames(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
-			return work.Do(ctx, s.run, "inner", lookUpOrder, work.StepAttempts(1))
-		})
+		return work.Go(ctx, s.run, func(ctx context.Context) (string, error) {
+			return work.Do(ctx, s.run, "look up", lookUpOrder, work.StepAttempts(1))
+		}).Await(ctx)
 	}, func(s *scenario) {
 		s.fails(work.FailureHandler, "no such order")
 		text := s.lines(journal.KindFailure)[0].Traceback
-		if strings.Count(text, "debugging_test.go:") != 3 || strings.Contains(text, "/work.") || strings.Contains(text, "/work/internal/") {
+		if strings.Count(text, "debugging_test.go:") != 2 || strings.Contains(text, "/work.") || strings.Contains(text, "/work/internal/") {
 			t.Errorf("the traceback is\n%s", text)
 		}
 	})

@@ -2,7 +2,6 @@ package work_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -91,8 +90,7 @@ func TestDo_NoFallbackRunsAfterAFailedWriteOrADrain(t *testing.T) {
 func TestResume_ReadsTheJournalOnce(t *testing.T) {
 	playOwn(t, func(ctx context.Context, s script) (any, error) {
 		for i := range 600 {
-			_, err := work.Timer(ctx, s.run, fmt.Sprint("timer ", i), 0).Await(ctx)
-			if err = errors.Join(err, work.Sleep(ctx, s.run, 0)); err != nil {
+			if _, err := work.Timer(ctx, s.run, fmt.Sprint("timer ", i), 0).Await(ctx); err != nil {
 				return nil, err
 			}
 		}

@@ -57,10 +57,6 @@ func TestDo_MisusedNameFailsTheJob(t *testing.T) {
 		_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) { return nil, fn(ctx) })
 		return err
 	}
-	step := func(ctx context.Context, s script, name string) error {
-		_, err := work.Step(ctx, s.run, name, s.effect(name, nil))
-		return err
-	}
 	for _, test := range []struct {
 		name, message, effects string
 		calls                  func(context.Context, script) error
@@ -72,21 +68,16 @@ func TestDo_MisusedNameFailsTheJob(t *testing.T) {
 		{"a step and a scope", "used twice", "x", func(ctx context.Context, s script) error {
 			return errors.Join(s.do(ctx, "x", nil), s.do(work.Scope(ctx, "x"), "y", nil))
 		}},
-		{"Do after Step", "both", "x", func(ctx context.Context, s script) error { return errors.Join(step(ctx, s, "x"), s.do(ctx, "x", nil)) }},
-		{"Step after Do", "both", "x", func(ctx context.Context, s script) error { return errors.Join(s.do(ctx, "x", nil), step(ctx, s, "x")) }},
 		{"no name", "empty name", "", func(ctx context.Context, s script) error { return s.do(ctx, "", nil) }},
 		{"a scope without a name", "empty name", "", func(ctx context.Context, s script) error { return s.do(work.Scope(ctx, ""), "x", nil) }},
 		{"a long name", "limit is 960", "", func(ctx context.Context, s script) error { return s.do(ctx, strings.Repeat("x", 961), nil) }},
 		{"a control character", "control", "", func(ctx context.Context, s script) error { return s.do(ctx, "a\nb", nil) }},
 		{"a reserved name", "reserved", "", func(ctx context.Context, s script) error { return s.do(ctx, "work.sleep", nil) }},
-		{"a captured context", "outer context", "", func(ctx context.Context, s script) error {
-			return inside(ctx, s, "outer", func(context.Context) error { return s.do(ctx, "x", nil) })
+		{"a call inside a step", "is inside a step", "", func(ctx context.Context, s script) error {
+			return inside(ctx, s, "outer", func(ctx context.Context) error { return s.do(ctx, "x", nil) })
 		}},
-		{"Do inside a repeated Step", "change the outer step", "x", func(ctx context.Context, s script) (err error) {
-			for range 2 {
-				_, err = work.Step(ctx, s.run, "outer", func(ctx context.Context) (any, error) { return nil, s.do(ctx, "x", nil) })
-			}
-			return err
+		{"a captured context", "is inside a step", "", func(ctx context.Context, s script) error {
+			return inside(ctx, s, "outer", func(context.Context) error { return s.do(ctx, "x", nil) })
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -222,7 +213,7 @@ func TestStepRetry_ShutdownDoesNotShortenTheBackoff(t *testing.T) {
 
 func TestStepRetry_SignalDoesNotShortenTheBackoff(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		return nil, group(ctx,
+		return nil, s.asGroup(ctx,
 			func(ctx context.Context) error { return s.do(ctx, "charge", work.Retry(time.Hour, nil)) },
 			func(ctx context.Context) error { return s.listen(ctx, "approve") })
 	}, func(s *scenario) {
@@ -250,41 +241,15 @@ func TestDo_TimeoutsPanicsAndSnoozes(t *testing.T) {
 	})
 }
 
-func TestNestedSteps_OuterRetryReplaysInnerSteps(t *testing.T) {
-	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "order", func(ctx context.Context) (string, error) {
-			run := s.note("order")
-			_, counted := work.Step(ctx, s.run, "count", s.effect("count", nil))
-			if err := errors.Join(counted, s.do(ctx, "reserve", nil)); err != nil || run == 1 {
-				return "", errors.Join(err, errors.New("503"))
-			}
-			if err := s.nap(ctx); err != nil {
-				return "swallowed", nil
-			}
-			return "done", nil
-		}, work.StepAttempts(2))
-	}, func(s *scenario) {
-		s.completes("done")
-		s.did("order count reserve order order")
-	})
-}
-
-func TestNestedSteps_InnerStepRetriesAfterAnOuterTimeout(t *testing.T) {
-	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "order", func(ctx context.Context) (string, error) {
-			return work.Do(ctx, s.run, "charge", s.slow("charge", time.Hour/time.Duration(math.Pow(3600, float64(s.note("order")-1)))))
-		}, work.StepTimeout(time.Minute))
-	}, func(s *scenario) {
-		s.completes("charge")
-		s.did("order charge order charge")
-	})
-}
-
-func TestDo_RecordsAnInterruptionIfTheHandlerProceeds(t *testing.T) {
+func TestDo_ReplaysAnInterruption(t *testing.T) {
 	charge := func(ctx context.Context, s script) error {
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		ctx, cancel := work.WithTimeout(ctx, s.run, "limit", time.Second)
 		defer cancel()
-		_, err := work.Do(ctx, s.run, "card", s.slow("card", time.Minute/time.Duration(math.Pow(600, float64(s.run.Attempt()-1)))))
+		takes := time.Minute
+		if s.run.Attempt() > 1 || s.deployed.Load() {
+			takes = time.Millisecond
+		}
+		_, err := work.Do(ctx, s.run, "card", s.slow("card", takes))
 		return err
 	}
 	play(t, func(ctx context.Context, s script) (any, error) {
@@ -294,22 +259,22 @@ func TestDo_RecordsAnInterruptionIfTheHandlerProceeds(t *testing.T) {
 		s.did("card notify")
 	})
 	play(t, func(ctx context.Context, s script) (any, error) { return "paid", charge(ctx, s) }, func(s *scenario) {
+		s.fails(work.FailureWorkflowTimeout, "card")
+		check(s.T, s.resume(registry.Continuation{}))
 		s.completes("paid")
 		s.did("card card")
-		s.ran(2, 1)
 	})
 }
 
 func TestDo_GroupReportsTheSameErrorInEveryReplay(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		fail := func(name string, after, replayAfter time.Duration) func(context.Context) error {
+		fail := func(name string, after time.Duration) func(context.Context) error {
 			return func(ctx context.Context) error {
-				time.Sleep(replayAfter)
 				_, err := work.Do(ctx, s.run, name, func(context.Context) (any, error) { time.Sleep(after); return nil, work.Fail(name, nil) })
 				return err
 			}
 		}
-		first := group(ctx, fail("late", time.Second, 0), fail("early", 500*time.Millisecond, time.Millisecond), func(ctx context.Context) error {
+		first := s.asGroup(ctx, fail("late", time.Second), fail("early", 500*time.Millisecond), func(ctx context.Context) error {
 			_, err := work.Do(ctx, s.run, "cut", s.slow("cut", time.Hour))
 			return err
 		})

@@ -71,10 +71,10 @@ func TestFailure_NilPointerInAnErrorCountsAsAPanic(t *testing.T) {
 		"handler": func(context.Context, script) (any, error) { return nil, broken },
 		"wrapped": func(context.Context, script) (any, error) { return nil, fmt.Errorf("read: %w", broken) },
 		"step": func(ctx context.Context, s script) (any, error) {
-			return nil, group(ctx, func(ctx context.Context) error { return s.do(ctx, "read", broken) })
+			return nil, s.asGroup(ctx, func(ctx context.Context) error { return s.do(ctx, "read", broken) })
 		},
 		"map": func(ctx context.Context, s script) (any, error) {
-			return nil, group(ctx, func(ctx context.Context) error {
+			return nil, s.asGroup(ctx, func(ctx context.Context) error {
 				_, err := work.Map(ctx, s.run, "m", []int{1}, 1, func(context.Context, int) (any, error) { return nil, broken })
 				return err
 			})

@@ -2,7 +2,6 @@ package work_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -62,17 +61,16 @@ func TestHooks(t *testing.T) {
 	}{
 		"a replay calls no hook": {func(ctx context.Context, s script) (any, error) {
 			_ = do(ctx, s, "a", nothing)
-			_, _ = work.Step(ctx, s.run, "old", nothing)
 			work.Spawn[any](ctx, s.run, "child", "labels", nil)
 			return nil, s.nap(ctx)
-		}, "/1/a=completed /1/old=completed +labels:true /1=waiting /2=completed"},
+		}, "/1/a=completed +labels:true /1=waiting /2=completed"},
 		"a child gets the labels of its hook": {func(ctx context.Context, s script) (any, error) {
-			return nil, do(ctx, s, "a", func(ctx context.Context) (any, error) {
-				labels, err := work.Spawn[any](ctx, s.run, "child", "labels", nil, work.Label("own", "x")).Await(ctx)
+			labels, err := work.Spawn[any](ctx, s.run, "child", "labels", nil, work.Label("own", "x")).Await(ctx)
+			if err == nil {
 				s.note(fmt.Sprint(labels))
-				return nil, err
-			})
-		}, "+labels:true map[from:/1/a own:x] /1/a=completed /1=completed"},
+			}
+			return nil, err
+		}, "+labels:true /1=waiting map[from:/1 own:x] /2=completed"},
 		"a child that never starts": {func(ctx context.Context, s script) (any, error) {
 			work.Spawn[any](ctx, s.run, "child", "labels", nil)
 			return work.Spawn[any](ctx, s.run, "child", "labels", nil).Await(ctx)
@@ -89,18 +87,23 @@ func TestHooks(t *testing.T) {
 				return nil, err
 			})
 		}, "/1/a=waiting /1/a=retried:busy /1/a=failed:declined /1=failed:declined"},
-		"a step that is suspended": {func(ctx context.Context, s script) (any, error) {
-			return nil, do(ctx, s, "a", func(ctx context.Context) (any, error) { return nil, s.nap(ctx) })
+		"a step whose backoff suspends the job": {func(ctx context.Context, s script) (any, error) {
+			return nil, do(ctx, s, "a", func(context.Context) (any, error) {
+				if s.run.Attempt() == 1 {
+					return nil, work.Snooze(time.Minute)
+				}
+				return nil, nil
+			})
 		}, "/1/a=waiting /1=waiting /2/a=completed /2=completed"},
 		"a step that is interrupted": {func(ctx context.Context, s script) (any, error) {
-			ctx, cancel := context.WithCancel(ctx)
+			ctx, cancel := work.WithTimeout(ctx, s.run, "limit", time.Second)
 			defer cancel()
-			_ = do(ctx, s, "a", func(ctx context.Context) (any, error) { cancel(); return nil, ctx.Err() })
+			_ = do(ctx, s, "a", func(ctx context.Context) (any, error) { <-ctx.Done(); return nil, ctx.Err() })
 			return nil, nil
 		}, "/1/a=cancelled /1=completed"},
 		"a panic": {func(ctx context.Context, s script) (any, error) {
-			return work.Step(ctx, s.run, "old", func(context.Context) (any, error) { panic("boom") })
-		}, "/1/old=failed:panic /1=retried:panic /2/old=failed:panic /2=retried:panic"},
+			return nil, do(ctx, s, "a", func(context.Context) (any, error) { panic("boom") })
+		}, "/1/a=retried:panic /1/a=failed:panic /1=failed:panic"},
 		"a result that cannot be encoded": {func(context.Context, script) (any, error) {
 			return func() {}, nil
 		}, "/1=failed:" + work.FailureOutput},
@@ -137,23 +140,18 @@ func TestDo_RecordsTheDurationOfEachRun(t *testing.T) {
 	}
 	play(t, func(ctx context.Context, s script) (any, error) {
 		_, _ = work.Do(ctx, s.run, "a", taking(time.Second, nil))
-		_, _ = work.Step(ctx, s.run, "old", taking(2*time.Second, nil))
 		_, _ = work.Do(ctx, s.run, "b", taking(3*time.Second, errors.New("503")), work.StepAttempts(2))
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		ctx, cancel := work.WithTimeout(ctx, s.run, "limit", time.Second)
 		defer cancel()
 		_, _ = work.Do(ctx, s.run, "c", s.slow("c", time.Hour))
 		return "done", nil
 	}, func(s *scenario) {
 		s.completes("done")
-		var history journal.History
-		check(s.T, json.Unmarshal(s.history(), &history))
 		var got []string
-		for _, event := range history.Events {
-			if entry := journal.Parse(&event); entry != nil {
-				got = append(got, fmt.Sprintf("%s %d", entry.Kind, entry.Describe().TookMs))
-			}
+		for _, line := range s.lines(journal.KindResult, journal.KindRetry, journal.KindFailure, journal.KindInterrupted) {
+			got = append(got, fmt.Sprintf("%s %d", line.Kind, line.TookMs))
 		}
-		if want := []string{"result 1000", "counted 2000", "retry 3000", "failure 3000", "interrupted 1000"}; !slices.Equal(got, want) {
+		if want := []string{"result 1000", "retry 3000", "failure 3000", "interrupted 1000"}; !slices.Equal(got, want) {
 			s.Errorf("got %q, want %q", got, want)
 		}
 	})

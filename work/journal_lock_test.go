@@ -3,7 +3,6 @@ package work_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"testing"
@@ -55,7 +54,7 @@ func TestLogger_MayWaitForAGoroutineThatUsesTheRun(t *testing.T) {
 		_, err := work.Do(ctx, s.run, "flaky", func(ctx context.Context) (any, error) {
 			if first == nil {
 				first = ctx
-				return nil, errors.Join(work.Snooze(time.Millisecond), errors.New("ignored"))
+				return nil, work.Snooze(time.Millisecond)
 			}
 			if s.note("flaky") == 1 {
 				return nil, errors.New("503")
@@ -65,7 +64,7 @@ func TestLogger_MayWaitForAGoroutineThatUsesTheRun(t *testing.T) {
 		work.IdempotencyKey(first)
 		return nil, err
 	}, log, work.Hooks{})
-	for _, line := range []string{"declares no version", "ignoring an error", "step failed; will retry", "stale_key"} {
+	for _, line := range []string{"step failed; will retry", "stale_key"} {
 		s.logs(line, 1)
 	}
 }
@@ -89,33 +88,30 @@ func TestHooks_MayUseTheRun(t *testing.T) {
 	s.awaitWithCallbacks(func(ctx context.Context, s script) (any, error) {
 		current = s.run
 		work.Spawn[any](ctx, s.run, "child", "child", nil, work.Detached())
-		if err := s.do(ctx, "new", nil); err != nil {
-			return nil, err
-		}
-		return work.Step(ctx, s.run, "old", s.effect("old", nil))
+		return nil, s.do(ctx, "step", nil)
 	}, s, hooks)
-	for _, line := range []string{"spawning", "spawned", "began new", "ended new", "began old", "ended old"} {
+	for _, line := range []string{"spawning", "spawned", "began step", "ended step"} {
 		s.logs(line, 1)
 	}
 }
 
-func TestHooks_ChildIsNotStartedIfItsContextEndsMeanwhile(t *testing.T) {
+func TestHooks_SeeNoChildWhoseContextIsDone(t *testing.T) {
 	s := &scenario{T: t}
-	var interrupt context.CancelFunc
 	hooks := work.Hooks{
 		Submit: func(ctx context.Context, _ string, _ map[string]string) (context.Context, func(work.Job, error)) {
-			interrupt()
-			return ctx, func(_ work.Job, err error) { s.note(fmt.Sprint("started: ", err == nil)) }
+			s.note("submit")
+			return ctx, nil
 		},
 	}
 	s.awaitWithCallbacks(func(ctx context.Context, s script) (any, error) {
-		ctx, interrupt = context.WithCancel(ctx)
-		defer interrupt()
-		work.Spawn[any](ctx, s.run, "late", "child", nil, work.Detached())
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()
+		_, err := work.Spawn[any](ctx, s.run, "late", "child", nil, work.Detached()).Await(ctx)
+		s.note(codeOf(err))
 		return nil, nil
 	}, s, hooks)
-	s.did("started: false")
-	s.logs("was not started, because its context is done", 1)
+	s.did(work.FailureInterrupted)
+	s.logs("did not start", 1)
 }
 
 type keyedError struct{ step context.Context }

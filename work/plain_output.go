@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 
@@ -43,7 +44,8 @@ func (p *plainHost) logger(context.Context) *slog.Logger {
 	return slog.New(turnHandler{slog.NewMultiHandler(stream, p.attempt.logHandler()), p.silent})
 }
 
-// handlerWriter writes the text of a plain handler and its goroutines. Each turn is one source.
+// handlerWriter writes the text of a plain handler and its goroutines. Each turn is one source, of the
+// form whose text a node withdraws if its attempt has failed. Spec 10.1.
 type handlerWriter struct {
 	streamWriter
 	host *plainHost
@@ -59,7 +61,7 @@ func (w *handlerWriter) Write(text []byte) (int, error) {
 	}
 	j := &w.host.attempt.Journal
 	j.Lock()
-	if source := turnSource(turn); source != w.step.source {
+	if source := fmt.Sprint("/", turn); source != w.step.source {
 		w.step.source, w.step.streams = source, nil
 	}
 	j.Unlock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/work"
@@ -14,18 +13,19 @@ func TestLogger_IsSilentInAReplay(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		s.note(fmt.Sprint(s.run.Replaying(ctx)))
 		work.Logger(ctx, s.run).With("order", 17).Warn("start")
-		var branches sync.WaitGroup
-		for _, name := range []string{"a", "b"} {
-			branches.Go(func() {
-				ctx := work.Scope(ctx, name)
-				_, _ = work.Do(ctx, s.run, "step", func(ctx context.Context) (bool, error) {
+		branch := func(name string) func(context.Context) error {
+			return func(ctx context.Context) error {
+				_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (bool, error) {
 					work.Logger(ctx, s.run).Warn("inside", "replaying", s.run.Replaying(ctx))
 					return true, nil
 				})
 				work.Logger(ctx, s.run).Warn("joined")
-			})
+				return err
+			}
 		}
-		branches.Wait()
+		if err := s.asGroup(ctx, branch("a"), branch("b")); err != nil {
+			return nil, err
+		}
 		if err := s.shortNap(ctx); err != nil {
 			return nil, err
 		}
@@ -70,8 +70,8 @@ func TestLogger_LogsALineThatNoRecordedCallFollows(t *testing.T) {
 				if err := s.do(ctx, "first", nil); err != nil {
 					return nil, err
 				}
-				if s.note("run") == 1 { // a deploy removes the timer
-					return nil, s.shortNap(ctx)
+				if s.note("run") == 1 {
+					return nil, errors.New("try again")
 				}
 				work.Logger(ctx, s.run).Warn("new")
 				return nil, instead(ctx, s)

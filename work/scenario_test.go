@@ -259,6 +259,28 @@ func group(ctx context.Context, branches ...func(context.Context) error) error {
 	return context.Cause(ctx)
 }
 
+// asGroup runs each function in a branch. The first error cancels the others, and is returned.
+func (s script) asGroup(ctx context.Context, functions ...func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first error
+	var branches []*work.Future[any]
+	for _, function := range functions {
+		branches = append(branches, work.Go(ctx, s.run, func(ctx context.Context) (any, error) {
+			if err := function(ctx); err != nil && first == nil {
+				first = err
+				cancel()
+			}
+			return nil, nil
+		}))
+	}
+	_, err := work.All(context.WithoutCancel(ctx), branches...)
+	if err != nil {
+		return err
+	}
+	return first
+}
+
 // slow returns a step's function that has its effect, and then waits for the response.
 func (s *scenario) slow(name string, d time.Duration) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {

@@ -24,7 +24,7 @@ func TestStepBackoff_ConcurrentBackoffsOfACleanupCountOnce(t *testing.T) {
 			}
 		}
 		cleanup := context.WithoutCancel(ctx)
-		if err := group(cleanup, flaky("hotel"), flaky("flight"), flaky("car")); err != nil {
+		if err := s.asGroup(cleanup, flaky("hotel"), flaky("flight"), flaky("car")); err != nil {
 			return nil, err
 		}
 		if err := flaky("refund")(cleanup); err != nil {

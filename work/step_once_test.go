@@ -42,11 +42,14 @@ func TestStepOnce_AnyErrorIsFinalUntilIncludeOnce(t *testing.T) {
 // Covers G21.
 func TestStepOnce_AnInterruptedRunIsNotRepeated(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		ctx, cancel := work.WithTimeout(ctx, s.run, "limit", time.Second)
 		defer cancel()
 		return work.Do(ctx, s.run, "pay", s.slow("pay", time.Minute), work.StepOnce())
 	}, func(s *scenario) {
-		s.fails(registry.FailureOutcomeUnknown, "may have taken effect")
+		s.fails(work.FailureWorkflowTimeout, "pay")
+		if err := s.resume(registry.Continuation{}); err == nil || !strings.Contains(err.Error(), "--include-once") {
+			t.Errorf("the continue returned %v", err)
+		}
 		s.did("pay")
 	})
 }
@@ -67,12 +70,6 @@ func TestStepOnce_ARestartDoesNotRepeatItInAChild(t *testing.T) {
 		s.completes("<nil>")
 		s.did("pay")
 	})
-}
-
-func TestStepOnce_CannotWait(t *testing.T) {
-	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "pay", func(ctx context.Context) (any, error) { return nil, s.nap(ctx) }, work.StepOnce())
-	}, func(s *scenario) { s.fails(work.FailureInvalidStep, "at most once") })
 }
 
 func TestStepOnce_ARestartDoesNotRepeatItInADeletedChild(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,12 +43,14 @@ func TestStepOnce_Drain(t *testing.T) {
 					if c.canceled {
 						ctx = context.WithoutCancel(ctx)
 					}
-					var sibling sync.WaitGroup
-					var siblingErr error
-					sibling.Go(func() { siblingErr = f.call(ctx, run, "sibling", 5*time.Second) })
-					time.Sleep(c.reachedAfter)
+					sibling := work.Go(ctx, run, func(ctx context.Context) (any, error) { return nil, f.call(ctx, run, "sibling", 5*time.Second) })
+					if c.reachedAfter > 0 {
+						if _, err := work.Timer(ctx, run, "delay", c.reachedAfter).Await(ctx); err != nil {
+							return nil, err
+						}
+					}
 					err := f.call(ctx, run, "wire", time.Second, work.StepOnce(), tokens(10))
-					sibling.Wait()
+					_, siblingErr := sibling.Await(ctx)
 					return nil, cmp.Or(err, siblingErr)
 				}
 				start := func() (drain func()) {

@@ -231,41 +231,26 @@ func TestStepLimitKeys_ARateSpacesTheStepsOfOneJob(t *testing.T) {
 	}
 }
 
-func TestStepLimitKeys_OneStepAtATimeBorrows(t *testing.T) {
-	inner := func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
+func TestStepLimitKeys_OneStepAtATimeBorrowsFromItsJob(t *testing.T) {
+	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
 		_, err := work.Map(ctx, run, "all", make([]int, 3), 3, func(ctx context.Context, _ int) (any, error) {
 			return nil, f.call(ctx, run, "a", 3*time.Second, underAPI)
 		})
 		return err
-	}
-	outer := func(ctx context.Context, run *work.Run, f *fleet, n int) error {
-		_, err := work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) { return nil, inner(ctx, run, f, n) }, underAPI)
-		return err
-	}
-	for name, c := range map[string]struct {
-		handler fleetHandler
-		keys    []string
-	}{"from its job": {inner, []string{"api"}}, "from its outer step": {outer, nil}, "from both": {outer, []string{"api"}}} {
-		t.Run(name, func(t *testing.T) {
-			runFleet(t, c.handler, func(f *fleet) {
-				f.limit("api", slots(1))
-				f.submit(1, 2, work.LimitKeys(c.keys...))
-				f.complete(2)
-				if took := time.Since(f.began); f.most != 1 || took > 21*time.Second {
-					t.Errorf("%d steps ran at once, and all took %v", f.most, took)
-				}
-			})
-		})
-	}
+	}, func(f *fleet) {
+		f.limit("api", slots(1))
+		f.submit(1, 2, work.LimitKeys("api"))
+		f.complete(2)
+		if took := time.Since(f.began); f.most != 1 || took > 21*time.Second {
+			t.Errorf("%d steps ran at once, and all took %v", f.most, took)
+		}
+	})
 }
 
-func TestStepLimitKeys_NestedStepsGetThroughTwoBusyKeys(t *testing.T) {
+func TestStepLimitKeys_AStepGetsThroughTwoBusyKeys(t *testing.T) {
 	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, n int) error {
 		if n == 1 {
-			_, err := work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) {
-				return nil, f.call(ctx, run, "inner", 0, work.StepLimitKeys("1"))
-			}, work.StepLimitKeys("0"))
-			return err
+			return f.call(ctx, run, "both", 0, work.StepLimitKeys("0", "1"))
 		}
 		for i := range 20 {
 			if err := f.call(ctx, run, fmt.Sprint(i), time.Duration(7+n)*time.Second, work.StepLimitKeys(fmt.Sprint(n%2))); err != nil {
@@ -280,7 +265,7 @@ func TestStepLimitKeys_NestedStepsGetThroughTwoBusyKeys(t *testing.T) {
 		f.submit(1, 1)
 		check(t, f.await(1))
 		if took := time.Since(f.began); took > 2*time.Minute {
-			t.Errorf("the nested steps took %v", took)
+			t.Errorf("the step took %v", took)
 		}
 		f.complete(5)
 	})
@@ -354,7 +339,7 @@ func TestStepLimitKeys_AGivenUpWaitLeavesTheQueue(t *testing.T) {
 		if n != 2 {
 			return oneCall(ctx, run, f, n)
 		}
-		impatient, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		impatient, cancel := work.WithTimeout(ctx, run, "patience", 200*time.Millisecond)
 		defer cancel()
 		if code := codeOf(f.call(impatient, run, "a", 0, underAPI, tokens(5))); code != work.FailureInterrupted {
 			return errors.New(code)
@@ -445,34 +430,13 @@ func TestStepOptions_InvalidOnesFailTheJob(t *testing.T) {
 	}
 }
 
-func TestStepLimitKeys_AStepThatWaitsInsideKeepsOutItsSiblings(t *testing.T) {
-	for name, limit := range map[string]registry.Limit{"slots": slots(1), "starts": {Starts: 1, PerMs: 3000}, "units": tokensPerMinute(15)} {
-		t.Run(name, func(t *testing.T) {
-			runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
-				_, err := work.Map(ctx, run, "all", make([]int, 2), 2, func(ctx context.Context, _ int) (any, error) {
-					return work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) {
-						return work.Timer(ctx, run, "nap", 10*time.Minute).Await(ctx)
-					}, underAPI, tokens(10))
-				})
-				return err
-			}, func(f *fleet) {
-				f.limit("api", limit)
-				f.submit(1, 1)
-				f.complete(1)
-				if job := f.job(1); job.Runs.Attempts > 6 || job.Usage["tokens"] > 60 {
-					t.Errorf("%d attempts have used %v", job.Runs.Attempts, job.Usage)
-				}
-			})
-		})
-	}
-}
-
-func TestStepLimitKeys_StepsCanAwaitChildrenWithTheirKey(t *testing.T) {
+func TestStepLimitKeys_AJobCanAwaitChildrenWithItsKey(t *testing.T) {
 	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, n int) error {
 		_, err := work.Map(ctx, run, "all", make([]int, 2*n), 2, func(ctx context.Context, _ int) (any, error) {
-			return work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) {
-				return work.Spawn[any](ctx, run, "child", "job", 0, work.LimitKeys("api")).Await(ctx)
-			}, underAPI)
+			if err := f.call(ctx, run, "a", 0, underAPI); err != nil {
+				return nil, err
+			}
+			return work.Spawn[any](ctx, run, "child", "job", 0, work.LimitKeys("api")).Await(ctx)
 		})
 		return err
 	}, func(f *fleet) {
@@ -484,7 +448,7 @@ func TestStepLimitKeys_StepsCanAwaitChildrenWithTheirKey(t *testing.T) {
 
 func TestStepLimitKeys_OnlySomeStepsOfALongQueueAsk(t *testing.T) {
 	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
-		_, err := work.Map(ctx, run, "all", make([]int, 50), 50, func(ctx context.Context, _ int) (any, error) {
+		_, err := work.Map(ctx, run, "all", make([]int, 260), 260, func(ctx context.Context, _ int) (any, error) {
 			return nil, f.call(ctx, run, "a", 0, underAPI)
 		})
 		return err
@@ -494,8 +458,9 @@ func TestStepLimitKeys_OnlySomeStepsOfALongQueueAsk(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		limits, err := f.r.(registry.Limits).ListLimits(f.Context(), registry.PageRequest{})
 		check(t, err)
+		f.limit("api", registry.Limit{Starts: 100, PerMs: 10_000})
 		f.complete(1)
-		if waiting := limits.Items[0].Steps.Waiting; waiting != 32 || len(f.starts) != 50 || f.times[49] > 100*time.Second {
+		if waiting := limits.Items[0].Steps.Waiting; waiting != 250 || len(f.starts) != 260 || f.times[259] > 40*time.Second {
 			t.Errorf("%d steps asked, and they started after %v", waiting, f.times)
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -80,18 +79,15 @@ func TestStream_ReplayRepeatsNoText(t *testing.T) {
 	})
 }
 
-func TestStream_GoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
+func TestStream_BranchesAndGoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		branch := func(name string, order time.Duration) func(context.Context) error {
+		var goroutine sync.WaitGroup
+		goroutine.Go(func() { s.say(ctx, "goroutine ") })
+		goroutine.Wait()
+		branch := func(name string) func(context.Context) error {
 			return func(ctx context.Context) error {
 				ctx = work.Scope(ctx, name)
-				if name == "b" && s.run.Attempt() == 1 {
-					return nil // as if the attempt had ended before this goroutine ran
-				}
-				// In the replay, the other branch passes a recorded call while b's new text is held.
-				time.Sleep(order * time.Millisecond)
 				s.say(ctx, name+"-begins ")
-				time.Sleep((1 - order) * 5 * time.Millisecond)
 				if err := s.listen(ctx, "go"); err != nil {
 					return err
 				}
@@ -99,23 +95,14 @@ func TestStream_GoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
 				return s.speak(ctx, name, 0)
 			}
 		}
-		var branches sync.WaitGroup
-		var errs [2]error
-		for i, name := range []string{"b", "a"} {
-			branches.Go(func() { errs[i] = branch(name, time.Duration(i))(ctx) })
-		}
-		branches.Wait()
-		return nil, errors.Join(errs[:]...)
+		return nil, s.asGroup(ctx, branch("a"), branch("b"))
 	}, func(s *scenario) {
 		for range 2 {
 			s.suspends()
 			s.signal("go", nil)
-			time.Sleep(time.Minute)
 		}
-		transcript, _ := follow(s.T, s.r, "job")
-		if got := strings.Join(slices.Sorted(strings.FieldsSeq(transcript)), " "); got != "a-begins a-woken a1 b-begins b-woken b1" {
-			s.Errorf("the transcript is %q", transcript)
-		}
+		const text = "goroutine a-begins b-begins a-woken a1 b-woken b1 "
+		s.streamed(text, text)
 	})
 }
 
@@ -143,9 +130,9 @@ func TestFollow_ReportsErrors(t *testing.T) {
 func TestStream_RerunReplacesItsText(t *testing.T) {
 	t.Run("of a step", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
-			return nil, group(ctx, func(ctx context.Context) error { return s.speak(ctx, "flaky", 2) }, func(ctx context.Context) error {
-				time.Sleep(time.Millisecond)
-				return s.speak(ctx, "sound", 0)
+			return nil, s.asGroup(ctx, func(ctx context.Context) error { return s.speak(ctx, "flaky", 2) }, func(ctx context.Context) error {
+				_, err := work.Do(ctx, s.run, "pause", s.slow("pause", time.Millisecond))
+				return errors.Join(err, s.speak(ctx, "sound", 0))
 			})
 		}, func(s *scenario) { s.streamed("sound1 flaky3 ", "flaky1 sound1 flaky2 flaky3 ") })
 	})
@@ -173,10 +160,10 @@ func TestStream_RerunReplacesItsText(t *testing.T) {
 			return nil, nil
 		}, func(s *scenario) { s.streamed("begin plan1 try2", "begin plan1 try1try2") })
 	})
-	t.Run("of a deprecated step in a loop", func(t *testing.T) {
+	t.Run("of a step in a loop", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
-			for range 3 {
-				if _, err := work.Step(ctx, s.run, "turn", func(ctx context.Context) (any, error) {
+			for i := range 3 {
+				if _, err := work.Do(ctx, s.run, fmt.Sprint("turn ", i), func(ctx context.Context) (any, error) {
 					run := s.note("turn")
 					s.say(ctx, fmt.Sprint(run))
 					if run == 2 {
@@ -206,21 +193,6 @@ func TestStream_ContinuedJobKeepsItsText(t *testing.T) {
 		s.streamed("begin plan1 answer1", "begin plan1 answer1")
 		check(s.T, s.resume(registry.Continuation{}))
 		s.streamed("begin plan1 answer2", "begin plan1 answer1answer2")
-	})
-}
-
-func TestStream_RemovedStepDoesNotSuppressText(t *testing.T) {
-	play(t, func(ctx context.Context, s script) (any, error) {
-		if !s.deployed.Load() {
-			return nil, errors.Join(s.do(ctx, "old", nil), s.listen(ctx, "go"))
-		}
-		s.say(ctx, "the answer")
-		return nil, nil
-	}, func(s *scenario) {
-		s.suspends()
-		s.deployed.Store(true)
-		s.signal("go", nil)
-		s.streamed("the answer", "the answer")
 	})
 }
 
@@ -380,21 +352,18 @@ func TestStream_TextAfterTheLastCall(t *testing.T) {
 	}
 }
 
-// A replay that has started something new writes the text before recorded calls again, and the next one does not.
-func TestStream_RewrittenTextSurvivesAFailure(t *testing.T) {
-	for name, text := range map[string]string{"short": "valid ", "displacing its first copy": strings.Repeat("x", registry.MaxStreamBytes-16) + "valid "} {
+func TestStream_TextBeforeARecordedCallSurvivesFailures(t *testing.T) {
+	for name, text := range map[string]string{"short": "valid ", "filling the stream": strings.Repeat("x", registry.MaxStreamBytes-16) + "valid "} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(ctx context.Context, s script) (any, error) {
-				attempt := s.note("attempt")
-				// A deploy renames this step, so the second attempt runs it.
-				if err := s.do(ctx, fmt.Sprint("v", min(attempt, 2)), nil); err != nil {
+				if err := s.do(ctx, "first", nil); err != nil {
 					return nil, err
 				}
 				s.say(ctx, text)
 				if err := s.do(ctx, "recorded", nil); err != nil {
 					return nil, err
 				}
-				if attempt < 3 {
+				if s.note("attempt") < 3 {
 					return nil, errors.New("try again")
 				}
 				return nil, nil

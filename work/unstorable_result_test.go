@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestStep_UnstorableResultIsNotRetried: whatever the handler makes of its error.
-func TestStep_UnstorableResultIsNotRetried(t *testing.T) {
+// TestDo_UnstorableResultIsNotRetried: whatever the handler makes of its error.
+func TestDo_UnstorableResultIsNotRetried(t *testing.T) {
 	asItIs := func(err error) error { return err }
 	for _, test := range []struct {
 		name, step string
@@ -30,11 +30,11 @@ func TestStep_UnstorableResultIsNotRetried(t *testing.T) {
 		{"a result that is too large", "charge", strings.Repeat("x", registry.MaxValueBytes), asItIs, 0, 1, work.FailureOutput},
 		{"a result without a JSON form", "charge", math.NaN(), asItIs, 0, 1, work.FailureOutput},
 		{"an error that hides the cause", "charge", math.NaN(), func(err error) error { return fmt.Errorf("no luck: %v", err) }, 0, 1, work.FailureOutput},
-		{"an error with a code of its own", "charge", math.NaN(), func(err error) error { return work.Fail("charged", err) }, 0, 1, "charged"},
+		{"an error with a code of its own", "charge", math.NaN(), func(err error) error { return work.Fail("charged", err) }, 0, 1, work.FailureOutput},
 		{"a wait for a signal after it", "charge", math.NaN(), func(error) error { return nil }, 0, 1, work.FailureOutput},
 		{"a pause after it", "charge", math.NaN(), func(error) error { return work.Snooze(time.Minute) }, 0, 1, work.FailureOutput},
 		{"a full log is seen before", "charge", "paid", asItIs, registry.MaxEventsPerProcess, 0, work.FailureOutput},
-		{"an impossible name is seen before", "a\nb", "paid", asItIs, 0, 0, work.FailureOutput},
+		{"an impossible name is seen before", "a\nb", "paid", asItIs, 0, 0, work.FailureInvalidStep},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if test.name == "a result that is too large" || test.events > 0 {
@@ -43,9 +43,9 @@ func TestStep_UnstorableResultIsNotRetried(t *testing.T) {
 			done := 0
 			worktest.Run(t, func(w *work.Worker) {
 				work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (any, error) {
-					_, err := work.Step(ctx, run, test.step, func(context.Context) (any, error) { done++; return test.result, nil })
+					_, err := work.Do(ctx, run, test.step, func(context.Context) (any, error) { done++; return test.result, nil })
 					if err = test.returns(err); err == nil {
-						_, err = work.WaitFor[any](ctx, run, "approve")
+						_, err = work.OnSignal[any](ctx, run, "approve").Await(ctx)
 					}
 					return nil, err
 				})
@@ -103,31 +103,12 @@ func TestProgress_UnstorableValueIsNotRetried(t *testing.T) {
 	}
 }
 
-// TestStep_IsRecordedAfterItsContextIsCanceled: it was done, so it must not be done again.
-func TestStep_IsRecordedAfterItsContextIsCanceled(t *testing.T) {
+// TestDo_InAProcessNotMadeBySubmit: it was registered without the events of a job.
+func TestDo_InAProcessNotMadeBySubmit(t *testing.T) {
 	done := 0
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (int, error) {
-			short, cancel := context.WithCancel(ctx)
-			defer cancel()
-			paid, err := work.Step(short, run, "charge", func(context.Context) (int, error) { cancel(); done++; return done, nil })
-			if err == nil && run.Attempt() == 1 {
-				err = errors.New("the printer is busy")
-			}
-			return paid, err
-		})
-	}, func(t *testing.T, r work.Registry) {
-		submit(t, r, "order", nil)
-		mustResult(t, r, "order", 1)
-	})
-}
-
-// TestStep_InAProcessNotMadeBySubmit: it was registered without the events of a job.
-func TestStep_InAProcessNotMadeBySubmit(t *testing.T) {
-	done := 0
-	worktest.Run(t, func(w *work.Worker) {
-		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (int, error) {
-			return work.Step(ctx, run, "charge", func(context.Context) (int, error) { done++; return done, nil })
+			return work.Do(ctx, run, "charge", func(context.Context) (int, error) { done++; return done, nil })
 		})
 	}, func(t *testing.T, r work.Registry) {
 		_, err := r.RegisterProcess(t.Context(), registry.ProcessRegistration{

@@ -65,7 +65,7 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 		return err
 	}
 	spawnsFirst := func(ctx context.Context, run *work.Run, effect effect) error {
-		work.Spawn[any](ctx, run, "child", "small", nil)
+		work.Spawn[any](ctx, run, "child", "small", nil, work.Detached())
 		_, err := work.Do(ctx, run, "step", effect)
 		return err
 	}
@@ -87,20 +87,11 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 			return errors.Join(err, awaitChild(ctx, run, document))
 		}},
 		"beside a step": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
-			done := make(chan error)
-			go func() {
-				_, err := work.Do(ctx, run, "step", effect)
-				done <- err
-			}()
-			time.Sleep(time.Second)
-			return errors.Join(awaitChild(ctx, run, ""), <-done)
-		}},
-		"inside a step": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
-			_, err := work.Do(ctx, run, "outer", func(ctx context.Context) (string, error) {
-				work.Spawn[any](ctx, run, "child", "small", nil)
-				return effect(ctx)
-			})
-			return err
+			step := work.Go(ctx, run, func(ctx context.Context) (string, error) { return work.Do(ctx, run, "step", effect) })
+			_, paused := work.Timer(ctx, run, "pause", time.Second).Await(ctx)
+			err := awaitChild(ctx, run, "")
+			_, failed := step.Await(ctx)
+			return errors.Join(paused, err, failed)
 		}},
 		"a step's large result": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
 			_, err := work.Do(ctx, run, "step", func(ctx context.Context) (string, error) {
@@ -114,7 +105,7 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 			return errors.Join(err, run.Progress(1))
 		}},
 		"outside of any step": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
-			work.Spawn[any](ctx, run, "child", "small", nil)
+			work.Spawn[any](ctx, run, "child", "small", nil, work.Detached())
 			_, err := effect(ctx)
 			return err
 		}},
@@ -325,25 +316,19 @@ func TestLending_LongWaitForASlot(t *testing.T) {
 func TestLending_WaitIsNotPartOfAStepTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newExhausted()
-		submit(t, r, "job", nil)
+		submit(t, r, "job", nil, work.Once()) // which cannot yield
 		submit(t, r, "slow", nil)
 		r.full.Store(true)
-		w, borrowed := r.worker(), make(chan struct{})
+		w := r.worker()
 		work.Handle(w, "slow", func(context.Context, *work.Run, any) (any, error) {
-			close(borrowed)
-			time.Sleep(10 * time.Second)
 			r.full.Store(false)
+			time.Sleep(10 * time.Second)
 			return nil, nil
 		})
 		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (inTime bool, err error) {
-			var branch sync.WaitGroup
-			branch.Go(func() {
-				<-borrowed
-				inTime, err = work.Do(ctx, run, "step", func(ctx context.Context) (bool, error) { return ctx.Err() == nil, nil }, work.StepTimeout(time.Second))
-			})
-			reported := run.Progress(1)
-			branch.Wait()
-			return inTime, errors.Join(err, reported)
+			work.Spawn[any](ctx, run, "child", "small", nil, work.Detached()) // the step starts when there is room for the child
+			inTime, err = work.Do(ctx, run, "step", func(ctx context.Context) (bool, error) { return ctx.Err() == nil, nil }, work.StepTimeout(time.Second))
+			return inTime, err
 		})
 		go w.Run(t.Context())
 		mustResult(t, r, "job", true)
