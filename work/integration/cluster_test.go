@@ -289,9 +289,9 @@ func TestWorker_OnACluster(t *testing.T) {
 		worker := dial(t, nodes)
 		startWorker(t, worker, func(ctx context.Context, run *work.Run, _ any) (any, error) {
 			if run.ID() == "child" {
-				return work.WaitFor[string](ctx, run, "approve")
+				return work.OnSignal[string](ctx, run, "approve").Await(ctx)
 			}
-			if err := work.Sleep(ctx, run, time.Second); err != nil {
+			if _, err := work.Timer(ctx, run, "pause", time.Second).Await(ctx); err != nil {
 				return nil, err
 			}
 			return work.AwaitChild[string](ctx, run, "child")

@@ -143,7 +143,7 @@ func TestStateQuota_WaitingJobsCanResume(t *testing.T) {
 		if err := f.step(ctx, run, "draft", 2); err != nil {
 			return nil, err
 		}
-		if _, err := work.WaitFor[bool](ctx, run, "approve"); err != nil {
+		if _, err := work.OnSignal[bool](ctx, run, "approve").Await(ctx); err != nil {
 			return nil, err
 		}
 		return nil, f.step(ctx, run, "send", 1)

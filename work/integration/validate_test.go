@@ -123,36 +123,32 @@ func testCallers(t *testing.T, r work.Registry) {
 // testHandlers calls what only a handler can call.
 func testHandlers(t *testing.T, r work.Registry) {
 	worker := work.NewWorker(r, work.WithLogger(slog.New(slog.DiscardHandler)))
+	one, send := func(context.Context) (int, error) { return 1, nil }, func(context.Context, uint64) error { return nil }
 	work.Handle(worker, "careless", func(ctx context.Context, run *work.Run, _ any) (any, error) {
-		step := func(run *work.Run, name string, fn func(context.Context) (int, error)) error {
-			_, err := work.Step(ctx, run, name, fn)
-			return err
-		}
-		ask := func(name string, send func(context.Context, uint64) error) error {
-			_, err := work.Ask[int](ctx, run, name, time.Hour, send)
-			return err
-		}
-		one, send := func(context.Context) (int, error) { return 1, nil }, func(context.Context, uint64) error { return nil }
-		_, waited := work.WaitFor[int](ctx, run, notUTF8)
+		_, step := work.Do(ctx, nil, "one", one)
+		refusedByName(t, "Do", "run", step)
+		_, timer := work.Timer(ctx, nil, "pause", time.Hour).Await(ctx)
+		refusedByName(t, "Timer", "run", timer)
 		_, awaited := work.AwaitChild[int](ctx, run, notUTF8)
+		refusedByName(t, "AwaitChild", "id", awaited)
 		_, nobody := work.AwaitChildren[int](ctx, run, "")
-		for _, test := range []struct {
-			call, name string
-			err        error
-		}{
-			{"Step", "run", step(nil, "one", one)},
-			{"Step", "fn", step(run, "one", nil)},
-			{"Step", "name", step(run, notUTF8, one)},
-			{"Sleep", "run", work.Sleep(ctx, nil, time.Hour)},
-			{"WaitFor", "name", waited},
-			{"AwaitChild", "id", awaited},
-			{"AwaitChildren", "id", nobody},
-			{"Ask", "name", ask("", send)},
-			{"Ask", "name", ask(notUTF8, send)},
-			{"Ask", "send", ask("approve", nil)},
-		} {
-			refusedByName(t, test.call, test.name, test.err)
-		}
+		refusedByName(t, "AwaitChildren", "id", nobody)
+		return nil, nil
+	})
+	// Each of these fails its job, with the text.
+	mistakes := []struct {
+		text string
+		call func(context.Context, *work.Run)
+	}{
+		{"fn", func(ctx context.Context, run *work.Run) { _, _ = work.Do[int](ctx, run, "one", nil) }},
+		{"UTF-8", func(ctx context.Context, run *work.Run) { _, _ = work.Do(ctx, run, notUTF8, one) }},
+		{"UTF-8", func(ctx context.Context, run *work.Run) { work.OnSignal[int](ctx, run, notUTF8) }},
+		{"empty name", func(ctx context.Context, run *work.Run) { work.Question[int](ctx, run, "", time.Hour, send) }},
+		{"UTF-8", func(ctx context.Context, run *work.Run) { work.Question[int](ctx, run, notUTF8, time.Hour, send) }},
+		{"send", func(ctx context.Context, run *work.Run) { work.Question[int](ctx, run, "approve", time.Hour, nil) }},
+	}
+	work.Handle(worker, "mistaken", func(ctx context.Context, run *work.Run, i int) (any, error) {
+		mistakes[i].call(ctx, run)
 		return nil, nil
 	})
 	ctx, stop := context.WithCancel(t.Context())
@@ -162,6 +158,14 @@ func testHandlers(t *testing.T, r work.Registry) {
 	check(t, err)
 	_, err = work.Await[any](ctx, r, job.ID)
 	check(t, err)
+	for i, mistake := range mistakes {
+		job, err := work.Submit(ctx, r, "mistaken", i)
+		check(t, err)
+		_, err = work.Await[any](ctx, r, job.ID)
+		if failure, ok := errors.AsType[*work.Failure](err); !ok || failure.Code != work.FailureInvalidStep || !strings.Contains(failure.Message, mistake.text) {
+			t.Errorf("mistake %d: %v, want the text %q", i, err, mistake.text)
+		}
+	}
 	stop()
 	check(t, <-ended)
 }

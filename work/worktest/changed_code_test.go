@@ -3,7 +3,6 @@ package worktest_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -97,43 +96,6 @@ func returning[T any](value T) opening {
 	return func(ctx context.Context, run *work.Run) error {
 		_, err := work.Do(ctx, run, "a", func(context.Context) (T, error) { return value, nil })
 		return err
-	}
-}
-
-func TestDeploy_SwapsStepAndDo(t *testing.T) {
-	runs := 0
-	calling := func(named bool, failure error) func(*work.Worker) {
-		charge := func(context.Context) (int, error) {
-			if failure == nil {
-				runs++
-			}
-			return 1, failure
-		}
-		return strictly(func(ctx context.Context, run *work.Run) (err error) {
-			if named {
-				_, err = work.Do(ctx, run, "a", charge)
-			} else {
-				_, err = work.Step(ctx, run, "a", charge) //lint:ignore SA1019 the migration from it is under test
-			}
-			return err
-		})
-	}
-	step, do, down := calling(false, nil), calling(true, nil), errors.New("down")
-	for name, setups := range map[string][]func(*work.Worker){
-		"Step to Do":                     {step, do},
-		"Do to Step":                     {do, step},
-		"a failing Step to Do":           {calling(false, down), do, step},
-		"a failing Do to Step":           {calling(true, down), step, step},
-		"a failing Do to Step, and back": {calling(true, down), step, do},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runs = 0
-			history, job := deployInTurn(t, setups...)
-			if job.Status.State != registry.StateCompleted || runs != 1 {
-				t.Errorf("the job is %v after %d runs of the step: %+v", job.Status.State, runs, job.Runs)
-			}
-			noError(t, worktest.Replay(t, history, setups[len(setups)-1]).Err())
-		})
 	}
 }
 

@@ -40,9 +40,9 @@ const (
 // Each kill point is a subtest, such as "after step charge of order-1 was stored". A write that
 // recurs in one generation, such as progress, is a kill point only the first time. After a continue
 // or a restart, the job is called "generation 2 of order-1". Suspensions and retries are not
-// kill points, because the handler restarts after them in every run. Children that are spawned
-// together are one write, and the child "pay" of the job order-1 is called "order-1>pay". In a
-// workflow, each call has its own kill points, even if it shares a write with others.
+// kill points, because the handler restarts after them in every run. Each call has its own kill
+// points, even if it shares a write with others. The child "pay" of the job order-1 is called
+// "order-1>pay".
 //
 // The test must call start once. Each of the two workers calls setup, which plays the role of main:
 // whatever it creates is lost with the worker. Create external systems, such as the bank above, in

@@ -1,5 +1,3 @@
-//lint:file-ignore SA1019 the moments of the deprecated Step, which may repeat a name, have to keep their names
-
 package worktest_test
 
 import (
@@ -12,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -82,8 +79,8 @@ var faults = []fault{
 	}, func() string { return strings.ToLower(rand.Text()) }, "before_the_result", []string{""}, "did not reach this kill point"},
 
 	{"a worker that writes too often", func(b *bank, _ map[string]bool, run *work.Run) error {
-		for range 200 {
-			if _, err := work.Step(run.Lease().Context(), run, "item", func(context.Context) (any, error) { return nil, nil }); err != nil {
+		for i := range 200 {
+			if _, err := work.Do(run.Lease().Context(), run, fmt.Sprint("item ", i), func(context.Context) (any, error) { return nil, nil }); err != nil {
 				return err
 			}
 		}
@@ -102,7 +99,7 @@ func (f fault) test(t *testing.T) {
 				if err := f.pay(&b, seen, run); err != nil {
 					return "", err
 				}
-				return work.Step(ctx, run, "email", func(context.Context) (string, error) { return "sent", nil })
+				return work.Do(ctx, run, "email", func(context.Context) (string, error) { return "sent", nil })
 			})
 		})
 		await(t, r, submit(t, r, work.ID(f.id())))
@@ -173,25 +170,20 @@ func TestKill_WorkerMakesNoFurtherCalls(t *testing.T) {
 				}
 			}
 			work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (any, error) {
-				var parts sync.WaitGroup
-				errs := make([]error, 2)
-				for i := range errs {
-					parts.Go(func() {
-						_, errs[i] = work.Step(ctx, run, fmt.Sprint("part ", i), func(ctx context.Context) (any, error) {
+				_, err := work.Map(ctx, run, "parts", []int{1, 2}, 2, func(ctx context.Context, _ int) (any, error) {
+					return work.Do(ctx, run, "part", func(ctx context.Context) (any, error) {
+						act()
+						select {
+						case <-time.After(time.Second):
 							act()
-							select {
-							case <-time.After(time.Second):
-								act()
-								return nil, nil
-							case <-ctx.Done():
-								return nil, ctx.Err()
-							}
-						})
+							return nil, nil
+						case <-ctx.Done():
+							return nil, ctx.Err()
+						}
 					})
-				}
-				parts.Wait()
+				})
 				time.Sleep(time.Minute) // also when the worker is dead
-				return nil, errors.Join(errs...)
+				return nil, err
 			})
 		})
 		first, second := submit(t, r, work.ID("a")), submit(t, r, work.ID("b"))

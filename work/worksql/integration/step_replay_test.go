@@ -8,7 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,15 +26,7 @@ import (
 // These tests are about the worker, so they use SQLite and the fake clock.
 
 func onFakeClock(t *testing.T, test func(j *stepJob)) {
-	for name, versions := range map[string][]work.HandlerOption{"lenient": nil, "strict": {work.HandlerVersion(1)}} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				j := newSQLiteJob(t)
-				j.versions = versions
-				test(j)
-			})
-		})
-	}
+	synctest.Test(t, func(t *testing.T) { test(newSQLiteJob(t)) })
 }
 
 // recorded checks the kinds of the entries of the step "debit".
@@ -50,91 +43,151 @@ func (j *stepJob) recorded(want string) {
 	}
 }
 
-func TestDo_CleanupSeesAnUnrecordedCommit(t *testing.T) {
-	for depth := range 3 {
-		t.Run(fmt.Sprint("depth_", depth), func(t *testing.T) {
-			onFakeClock(t, func(j *stepJob) {
-				seen := make(chan string, 1)
-				j.crashAfterCommit(func() {
-					if err := work.Cancel(j.Context(), j.r, j.id, ""); err != nil {
-						j.Error(err)
-					}
-				})
-				handler := j.step(j.debit)
-				for range depth {
-					inner := handler
-					handler = func(ctx context.Context, run *work.Run) (any, error) {
-						return work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) { return inner(ctx, run) })
-					}
-				}
-				j.start(func(ctx context.Context, run *work.Run) (any, error) {
-					value, err := handler(ctx, run)
-					if run.Attempt() > 1 {
-						seen <- fmt.Sprintf("%v %v %v", value, err, ctx.Err())
-					}
-					return nil, errors.Join(err, ctx.Err())
-				}, work.CleanupTimeout(time.Minute))
-				if got := nextFrom(j.T, seen); got != "1 <nil> context canceled" {
-					j.Errorf("the cleanup got %s", got)
-				}
-				j.recorded("[result]")
-				j.wrote(1, 1)
-			})
-		})
+func (j *stepJob) cancel() {
+	if err := work.Cancel(j.Context(), j.r, j.id, "not needed"); err != nil {
+		j.Error(err)
 	}
 }
 
-// Covers G22.
-func TestDo_InterruptedBackoffFindsAnEarlierCommit(t *testing.T) {
-	onFakeClock(t, func(j *stepJob) {
-		j.survivesCrash(func(ctx context.Context, run *work.Run) (any, error) {
-			if run.Attempt() == 1 {
-				return j.do(ctx, run, "debit", j.debit)
+// In each case, the step has its row exactly if its result is recorded, and the cleanup knows of that result.
+func TestDo_CancellationAroundTheCommit(t *testing.T) {
+	// The worker has seen the cancellation when this returns.
+	cancelAndWait := func(j *stepJob) {
+		j.cancel()
+		time.Sleep(3 * time.Second)
+	}
+	for name, test := range map[string]struct {
+		// arrange returns the step's function.
+		arrange          func(j *stepJob) stepFunc
+		commits, crashes bool
+	}{
+		"before_commit": {arrange: func(j *stepJob) stepFunc {
+			return j.debitAnd(func(context.Context, anyTx) (any, error) { cancelAndWait(j); return 1, nil })
+		}},
+		"before_commit_and_crash": {crashes: true, arrange: func(j *stepJob) stepFunc {
+			j.crashAfterCommit(func() {})
+			return j.debitAnd(func(context.Context, anyTx) (any, error) { cancelAndWait(j); return 1, nil })
+		}},
+		"after_commit": {commits: true, arrange: func(j *stepJob) stepFunc {
+			j.hook = func(ctx context.Context, _ *work.Run, _ string) (context.Context, func(work.Outcome, string, error)) {
+				return ctx, func(work.Outcome, string, error) { cancelAndWait(j) }
 			}
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			// The run times out before it gets to the row.
-			return orCode(j.do(ctx, run, "debit", j.debit, work.StepTimeout(-1), work.StepBackoff(4*time.Second, 4*time.Second)))
-		})
-		j.recorded("[retry result]")
+			return j.debit
+		}},
+		"after_commit_and_crash": {commits: true, crashes: true, arrange: func(j *stepJob) stepFunc {
+			j.crashAfterCommit(j.cancel)
+			return j.debit
+		}},
+	} {
+		for _, inBranch := range []bool{false, true} {
+			for _, cleanup := range []time.Duration{0, time.Minute} {
+				t.Run(fmt.Sprintf("%s/branch=%v/cleanup=%v", name, inBranch, cleanup), func(t *testing.T) {
+					onFakeClock(t, func(j *stepJob) {
+						var options []work.Option
+						if cleanup > 0 {
+							options = append(options, work.CleanupTimeout(cleanup))
+						}
+						debit := j.step(test.arrange(j))
+						var refunds atomic.Int64
+						j.start(func(ctx context.Context, run *work.Run) (_ any, err error) {
+							lasting := context.WithoutCancel(ctx)
+							if inBranch {
+								_, err = work.Go(ctx, run, func(ctx context.Context) (any, error) { return debit(ctx, run) }).Await(lasting)
+							} else {
+								_, err = debit(ctx, run)
+							}
+							if err != nil {
+								return nil, err
+							}
+							_, err = work.OnSignal[any](ctx, run, "never").Await(ctx)
+							_, _ = work.Do(lasting, run, "refund", func(context.Context) (int64, error) { return refunds.Add(1), nil })
+							return nil, err
+						}, options...)
+						j.fails("", "not needed")
+						if !test.commits {
+							j.wrote(0, 1)
+						} else {
+							j.wrote(1, 1)
+						}
+						// Without a cleanup timeout, no attempt follows the crash of a canceled job.
+						isKnown := test.commits && (cleanup > 0 || !test.crashes)
+						if isKnown {
+							j.recorded("[result]")
+						}
+						if refunded := refunds.Load() == 1; refunded != isKnown {
+							j.Errorf("%d refunds", refunds.Load())
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestDo_ContinueFindsTheCommitOfACanceledJob(t *testing.T) {
+	onFakeClock(t, func(j *stepJob) {
+		j.crashAfterCommit(j.cancel)
+		j.start(j.step(j.debit))
+		j.fails("", "not needed")
+		j.resume(registry.Continuation{})
+		j.completes("1")
+		j.wrote(1, 1)
 	})
 }
 
-func TestDo_HeldCallFindsAnEarlierCommit(t *testing.T) {
+// The cancellation comes during the handler's own code, before the replay has reached the step.
+func TestDo_CleanupSeesACommitThatTheReplayHasYetToReach(t *testing.T) {
+	onFakeClock(t, func(j *stepJob) {
+		j.crashAfterCommit(func() {})
+		seen := make(chan string, 1)
+		j.start(func(ctx context.Context, run *work.Run) (any, error) {
+			if run.Attempt() == 1 {
+				return j.do(ctx, run, "debit", j.debit)
+			}
+			j.cancel()
+			time.Sleep(3 * time.Second)
+			value, err := j.do(ctx, run, "debit", j.debit)
+			seen <- fmt.Sprint(value, err)
+			_, err = work.OnSignal[any](ctx, run, "never").Await(ctx)
+			return nil, err
+		}, work.CleanupTimeout(time.Minute))
+		if got := nextFrom(j.T, seen); got != "1 <nil>" {
+			j.Errorf("the cleanup got %s", got)
+		}
+		j.fails("", "not needed")
+		j.recorded("[result]")
+		j.wrote(1, 1)
+	})
+}
+
+// Covers G22.
+func TestDo_ElapsedTimeoutFindsAnEarlierCommit(t *testing.T) {
 	onFakeClock(t, func(j *stepJob) {
 		j.survivesCrash(func(ctx context.Context, run *work.Run) (any, error) {
-			// A strict replay holds the SQL step until this call, which then comes after its deadline.
-			first := func() { _, _ = work.Do(ctx, run, "first", func(context.Context) (any, error) { return nil, nil }) }
-			if run.Attempt() == 1 {
-				first()
-			} else {
-				var late sync.WaitGroup
-				defer late.Wait()
-				late.Go(func() {
-					time.Sleep(2 * time.Second)
-					first()
-				})
-			}
-			limited, cancel := context.WithTimeout(ctx, time.Second)
+			ctx, cancel := work.WithTimeout(ctx, run, "limit", time.Second)
 			defer cancel()
-			return orCode(j.do(limited, run, "debit", j.debit))
+			if run.Attempt() > 1 {
+				time.Sleep(2 * time.Second)
+			}
+			return orCode(j.do(ctx, run, "debit", j.debit))
 		})
+		j.recorded("[result]")
 	})
 }
 
 func TestDo_RecordsNothingWhileTheDatabaseIsDown(t *testing.T) {
-	for name, timeout := range map[string]time.Duration{"failure": time.Hour, "interruption": 0} {
+	for name, timeout := range map[string]time.Duration{"failure": time.Hour, "interruption": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			onFakeClock(t, func(j *stepJob) {
 				down := newSQLiteJob(j.T)
 				down.db.Close()
 				began := time.Now()
 				j.survivesCrash(func(ctx context.Context, run *work.Run) (any, error) {
+					ctx, cancel := work.WithTimeout(ctx, run, "limit", timeout)
+					defer cancel()
 					if run.Attempt() != 2 {
 						return j.do(ctx, run, "debit", j.debit)
 					}
-					ctx, cancel := context.WithTimeout(ctx, timeout)
-					defer cancel()
 					_, _ = down.do(ctx, run, "debit", j.debit, work.StepAttempts(1))
 					return "fell back", nil
 				})
@@ -215,14 +268,10 @@ func TestDo_ConcurrentStepsShareABusySQLite(t *testing.T) {
 			return nil, nil
 		})
 		j.start(func(ctx context.Context, run *work.Run) (any, error) {
-			errs := make(chan error)
-			for i := range 4 {
-				go func() {
-					_, err := j.do(ctx, run, fmt.Sprint("debit ", i), slow, work.StepAttempts(1))
-					errs <- err
-				}()
-			}
-			return "done", errors.Join(<-errs, <-errs, <-errs, <-errs)
+			_, err := work.Map(ctx, run, "all", []int{1, 2, 3, 4}, 4, func(ctx context.Context, _ int) (any, error) {
+				return j.do(ctx, run, "debit", slow, work.StepAttempts(1))
+			})
+			return "done", err
 		})
 		j.completes("done")
 		j.wrote(4, j.calls.Load())
@@ -245,7 +294,7 @@ func TestDo_RejectsWaitsAndSpawnsInside(t *testing.T) {
 				j.start(func(ctx context.Context, run *work.Run) (any, error) {
 					return j.do(ctx, run, "debit", j.debitAnd(func(ctx context.Context, _ anyTx) (any, error) { return nil, call(ctx, run) }))
 				})
-				j.fails(work.FailureInvalidStep, "runs in a transaction")
+				j.fails(work.FailureInvalidStep, "is inside a step")
 				j.wrote(0, 1)
 			})
 		})
@@ -274,15 +323,13 @@ func TestDo_InvalidArguments(t *testing.T) {
 	}
 }
 
-// transfer is a handler with a SQL step at the top level, and one inside another step.
+// transfer is a handler with a SQL step at the top level, and one in a scope.
 func (j *stepJob) transfer(w *work.Worker) {
 	work.HandleWith(w, j.id, func(ctx context.Context, run *work.Run, _ any) (any, error) {
 		if _, err := j.do(ctx, run, "debit", j.debit); err != nil {
 			return nil, err
 		}
-		return work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) {
-			return j.do(ctx, run, "credit", j.debit, work.StepOnce())
-		})
+		return j.do(work.Scope(ctx, "payee"), run, "credit", j.debit, work.StepOnce())
 	}, work.HandlerVersion(1))
 }
 
@@ -313,13 +360,13 @@ func TestDo_DryRunLeavesTheDatabaseAlone(t *testing.T) {
 	history, err := json.Marshal(journal.History{Record: record, Events: j.events()})
 	mustSucceed(t, err)
 	j.do = sqlStepper(nil)
-	for name, repeated := range map[string]string{"debit": "[]", "renamed": "[renamed]"} {
+	for name, fits := range map[string]bool{"debit": true, "renamed": false} {
 		report := worktest.Replay(t, history, func(w *work.Worker) {
 			work.Handle(w, j.id, func(ctx context.Context, run *work.Run, _ any) (any, error) {
 				return j.do(ctx, run, name, j.debit)
 			})
 		})
-		if fmt.Sprint(report.Repeated) != repeated || report.Returned != nil {
+		if (report.Returned == nil) != fits || !fits && !strings.Contains(report.Err().Error(), "found step 'renamed'") {
 			t.Errorf("the report for %q is %+v", name, report)
 		}
 	}

@@ -26,9 +26,10 @@ var stepCases = map[string]func(*stepJob){
 	"panic_rolls_back":              stepPanicRollsBack,
 	"goexit_rolls_back":             stepGoexitRollsBack,
 	"timeout_rolls_back":            stepTimeoutRollsBack,
-	"cancellation_rolls_back":       stepCancellationRollsBack,
+	"given_up":                      stepIsGivenUp,
 	"crash_after_commit":            stepCrashesAfterCommit,
-	"crash_then_canceled_context":   stepCrashesBeforeCanceledContext,
+	"crash_then_signal":             stepCrashesBeforeSignal,
+	"parallel_steps":                stepsCommitInParallel,
 	"crash_then_timeout":            stepCrashesBeforeTimeout,
 	"crash_of_step_once":            stepOnceCrashes,
 	"crash_then_exhausted_budget":   stepCrashesBeforeExhaustedBudget,
@@ -48,7 +49,7 @@ var stepCases = map[string]func(*stepJob){
 	"result_is_no_json":             stepReturnsUnstorable(math.NaN(), "unsupported value"),
 	"result_is_too_large":           stepReturnsUnstorable(strings.Repeat("x", registry.MaxJSONBytes-10), "under 1 MiB"),
 	"result_is_rejected_by_journal": stepReturnsUnstorable(registry.JSON("1e999"), "payload"),
-	"strict_result_changes":         stepReturnsUnstorable("\xff", "not valid UTF-8"),
+	"result_would_change":           stepReturnsUnstorable("\xff", "not valid UTF-8"),
 	"unknown_isolation_level":       stepHasUnknownIsolation,
 }
 
@@ -88,7 +89,7 @@ func TestDo_Postgres(t *testing.T) {
 	t.Run("pgbouncer", func(t *testing.T) {
 		pooled := server.Pooled(t, url) + "&default_query_exec_mode=exec"
 		for driver, open := range postgresSteppers {
-			for _, name := range []string{"error_rolls_back", "crash_after_commit", "crash_then_canceled_context"} {
+			for _, name := range []string{"error_rolls_back", "crash_after_commit", "crash_then_signal"} {
 				t.Run(driver+"/"+name, func(t *testing.T) { stepCases[name](newStepJob(t, db, open(t, pooled))) })
 			}
 		}
@@ -149,19 +150,6 @@ func stepTimeoutRollsBack(j *stepJob) {
 	j.wrote(0, j.calls.Load()) // on a busy machine, the time is up before the call
 }
 
-func stepCancellationRollsBack(j *stepJob) {
-	j.start(func(ctx context.Context, run *work.Run) (any, error) {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		return orCode(j.do(ctx, run, "debit", j.debitAnd(func(context.Context, anyTx) (any, error) {
-			cancel()
-			return "too late", nil
-		})))
-	})
-	j.completes(work.FailureInterrupted)
-	j.wrote(0, 1)
-}
-
 // survivesCrash runs a handler whose step "debit" commits without being recorded, and has to return its
 // result in the second attempt.
 func (j *stepJob) survivesCrash(handler stepHandler, opts ...work.Option) {
@@ -185,17 +173,6 @@ func stepOnceCrashes(j *stepJob) { j.survivesCrash(j.step(j.debit, work.StepOnce
 func stepCrashesBeforeExhaustedBudget(j *stepJob) {
 	units := work.Units{"tokens": 10}
 	j.survivesCrash(j.step(j.debit, work.StepEstimate(units)), work.Budget(units))
-}
-
-func stepCrashesBeforeCanceledContext(j *stepJob) {
-	j.survivesCrash(func(ctx context.Context, run *work.Run) (any, error) {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		if run.Attempt() > 1 {
-			cancel()
-		}
-		return orCode(j.do(ctx, run, "debit", j.debit))
-	})
 }
 
 func stepCrashesBeforeTimeout(j *stepJob) {
@@ -249,11 +226,7 @@ func stepIgnoresInnerCall(j *stepJob) {
 			return "ignored", nil
 		}))
 	})
-	if j.workflow {
-		j.fails(work.FailureInvalidStep, "is inside a step")
-	} else {
-		j.fails(work.FailureInvalidStep, "runs in a transaction")
-	}
+	j.fails(work.FailureInvalidStep, "is inside a step")
 	j.wrote(0, 1)
 }
 
@@ -299,7 +272,6 @@ func stepCommitIsRejected(j *stepJob) {
 
 func stepReturnsUnstorable(value any, text string) func(*stepJob) {
 	return func(j *stepJob) {
-		j.versions = []work.HandlerOption{work.HandlerVersion(1)}
 		j.start(j.step(j.debitAnd(func(context.Context, anyTx) (any, error) { return value, nil })))
 		j.fails(work.FailureOutput, text)
 		j.wrote(0, 1)

@@ -31,9 +31,9 @@ var workflowCases = map[string]func(*stepJob){
 	"continue_from_runs_again":    stepCases["continue_from_runs_again"],
 	"restart_runs_again":          stepCases["restart_runs_again"],
 	"rerun_gets_the_result":       workflowRerunsCommittedStep,
-	"parallel_steps":              workflowCommitsInParallel,
-	"given_up":                    workflowGivesUpStep,
-	"crash_then_signal":           workflowCrashesBeforeSignal,
+	"parallel_steps":              stepsCommitInParallel,
+	"given_up":                    stepIsGivenUp,
+	"crash_then_signal":           stepCrashesBeforeSignal,
 	"crash_then_cancellation":     workflowCrashesBeforeCancellation,
 }
 
@@ -50,7 +50,7 @@ func TestWorkflow_SQLite(t *testing.T) {
 	}
 }
 
-func workflowCommitsInParallel(j *stepJob) {
+func stepsCommitInParallel(j *stepJob) {
 	j.start(func(ctx context.Context, run *work.Run) (any, error) {
 		results, err := work.Map(ctx, run, "all", []int{1, 2, 3}, 3, func(ctx context.Context, _ int) (any, error) {
 			return j.do(ctx, run, "debit", j.debit)
@@ -90,7 +90,7 @@ func workflowRerunsCommittedStep(j *stepJob) {
 	j.wrote(1, 1)
 }
 
-// untilStopped returns a workflow that gives up its step at the signal "stop".
+// untilStopped returns a handler that gives up its step at the signal "stop".
 func (j *stepJob) untilStopped(fn stepFunc) stepHandler {
 	return func(ctx context.Context, run *work.Run) (any, error) {
 		stoppable, stop := context.WithCancel(ctx)
@@ -117,7 +117,7 @@ func (j *stepJob) signalStop() {
 	}
 }
 
-func workflowGivesUpStep(j *stepJob) {
+func stepIsGivenUp(j *stepJob) {
 	j.start(j.untilStopped(j.debitAnd(func(ctx context.Context, _ anyTx) (any, error) {
 		j.signalStop()
 		<-ctx.Done()
@@ -128,7 +128,7 @@ func workflowGivesUpStep(j *stepJob) {
 	j.recorded("[interrupted]")
 }
 
-func workflowCrashesBeforeSignal(j *stepJob) {
+func stepCrashesBeforeSignal(j *stepJob) {
 	j.crashAfterCommit(j.signalStop)
 	j.start(j.untilStopped(j.debit))
 	j.completes("1")
@@ -136,11 +136,7 @@ func workflowCrashesBeforeSignal(j *stepJob) {
 }
 
 func workflowCrashesBeforeCancellation(j *stepJob) {
-	j.crashAfterCommit(func() {
-		if err := work.Cancel(j.Context(), j.r, j.id, "not needed"); err != nil {
-			j.Error(err)
-		}
-	})
+	j.crashAfterCommit(j.cancel)
 	j.start(j.untilStopped(j.debit))
 	j.fails("", "not needed")
 	j.recorded("[result]")
@@ -152,7 +148,7 @@ func slowResult(ctx context.Context, _ *work.Run, _ string) (context.Context, fu
 	return ctx, func(work.Outcome, string, error) { time.Sleep(2 * time.Second) }
 }
 
-func TestWorkflow_Timeout(t *testing.T) {
+func TestDo_TimeoutAroundTheCommit(t *testing.T) {
 	// The timeout fires a second after the step has begun.
 	timed := func(j *stepJob, takes time.Duration) stepHandler {
 		return func(ctx context.Context, run *work.Run) (any, error) {
@@ -184,7 +180,8 @@ func TestWorkflow_Timeout(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(newSQLiteJob(t).asWorkflow()) })
+			t.Run("plain", func(t *testing.T) { onFakeClock(t, test) })
+			t.Run("workflow", func(t *testing.T) { onFakeClock(t, func(j *stepJob) { test(j.asWorkflow()) }) })
 		})
 	}
 }
