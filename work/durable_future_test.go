@@ -7,42 +7,37 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-func TestWait_LetsConcurrentStepsFinish(t *testing.T) {
-	for name, wait := range map[string]func(context.Context, script) error{
-		"OnSignal": func(ctx context.Context, s script) error { return s.listen(ctx, "reply") },
-		"WaitFor": func(ctx context.Context, s script) error {
-			_, err := work.WaitFor[any](ctx, s.run, "reply")
-			return err
-		},
-	} {
-		// The longest pause makes the goroutine miss the first suspension.
-		for _, pause := range []time.Duration{0, 100 * time.Millisecond, time.Second} {
-			t.Run(fmt.Sprint(name, " ", pause), func(t *testing.T) {
-				play(t, func(ctx context.Context, s script) (any, error) {
-					return nil, group(ctx, func(ctx context.Context) error { return wait(ctx, s) }, func(ctx context.Context) error {
-						time.Sleep(pause)
-						_, err := work.Do(ctx, s.run, "request", s.slow("request", 3*time.Second))
-						return errors.Join(err, s.do(ctx, "log", nil))
-					})
-				}, func(s *scenario) {
-					s.suspends()
-					s.did("request log")
-					s.signal("reply", nil)
-					s.completes("<nil>")
-					s.ran(2, 0)
-				})
-			})
-		}
+// inBranches runs functions with work.Go, and returns as soon as one fails.
+func (s script) inBranches(ctx context.Context, functions ...func(context.Context) error) error {
+	var branches []*work.Future[any]
+	for _, function := range functions {
+		branches = append(branches, work.Go(ctx, s.run, func(ctx context.Context) (any, error) { return nil, function(ctx) }))
 	}
+	_, err := work.All(ctx, branches...)
+	return err
+}
+
+func TestWait_LetsConcurrentStepsFinish(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return nil, s.inBranches(ctx, func(ctx context.Context) error { return s.listen(ctx, "reply") }, func(ctx context.Context) error {
+			_, err := work.Do(ctx, s.run, "request", s.slow("request", 3*time.Second))
+			return errors.Join(err, s.do(ctx, "log", nil))
+		})
+	}, func(s *scenario) {
+		s.suspends()
+		s.did("request log")
+		s.signal("reply", nil)
+		s.completes("<nil>")
+		s.ran(2, 0)
+	})
 }
 
 func TestWait_ResolvesWithoutSuspensionBesideALongStep(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		return nil, group(ctx,
+		return nil, s.inBranches(ctx,
 			func(ctx context.Context) error {
 				return errors.Join(s.listen(ctx, "go"), s.nap(ctx), s.do(ctx, "fast", nil))
 			},
@@ -61,7 +56,7 @@ func TestWait_ResolvesWithoutSuspensionBesideALongStep(t *testing.T) {
 
 func TestTimer_WakesAJobThatAlsoAwaitsASignal(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		return nil, group(ctx,
+		return nil, s.inBranches(ctx,
 			func(ctx context.Context) error { return s.listen(ctx, "approve") },
 			func(ctx context.Context) error { return errors.Join(s.nap(ctx), s.do(ctx, "remind", nil)) })
 	}, func(s *scenario) {
@@ -78,9 +73,7 @@ func TestSignal_IsConsumedOnce(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		var got []string
 		for _, part := range []string{"a", "b"} {
-			approval, err := work.Do(ctx, s.run, "clear "+part, func(ctx context.Context) (string, error) {
-				return work.OnSignal[string](ctx, s.run, "approve").Await(ctx)
-			})
+			approval, err := work.OnSignal[string](work.Scope(ctx, part), s.run, "approve").Await(ctx)
 			got = append(got, approval)
 			if err != nil {
 				return nil, err
@@ -88,7 +81,7 @@ func TestSignal_IsConsumedOnce(t *testing.T) {
 			_ = s.do(ctx, "pay "+part, nil)
 		}
 		unawaited := work.OnSignal[string](ctx, s.run, "approve")
-		third, err := work.WaitFor[string](ctx, s.run, "approve")
+		third, err := work.OnSignal[string](work.Scope(ctx, "third"), s.run, "approve").Await(ctx)
 		fourth, _ := unawaited.Await(ctx)
 		again, _ := unawaited.Await(ctx)
 		return append(got, third, fourth, again), errors.Join(err, s.nap(ctx))
@@ -100,163 +93,77 @@ func TestSignal_IsConsumedOnce(t *testing.T) {
 			s.signal("approve", value)
 		}
 		s.completes("[1 2 3 4 4]")
-		s.warns(`cannot decode signal "approve" into string`)
+		s.warns("cannot decode the value for signal 'third/approve' into string")
 		s.logs("does not decode", 1)
 	})
 }
 
 func TestQuestion_UndecodableAnswerIsAskedAgain(t *testing.T) {
-	type send = func(context.Context, uint64) error
-	for name, ask := range map[string]func(context.Context, *work.Run, send) (bool, error){
-		"Question": func(ctx context.Context, run *work.Run, send send) (bool, error) {
-			return work.Question[bool](ctx, run, "ok?", 5*time.Minute, send).Await(ctx)
-		},
-		"Ask": func(ctx context.Context, run *work.Run, send send) (bool, error) {
-			return work.Ask[bool](ctx, run, "ok?", 5*time.Minute, send)
-		},
-	} {
-		for _, result := range []string{"true false", "false true"} {
-			t.Run(name+" "+result, func(t *testing.T) {
-				var numbers []uint64
-				play(t, func(ctx context.Context, s script) (any, error) {
-					answer, err := ask(ctx, s.run, func(_ context.Context, number uint64) error { numbers = append(numbers, number); return nil })
-					return fmt.Sprint(answer, errors.Is(err, work.ErrNoAnswer)), s.nap(ctx)
-				}, func(s *scenario) {
-					deadline := s.suspends().NotBeforeMs
-					check(s.T, work.Answer(s.Context(), s.r, "job", numbers[0], "yes"))
-					if again := s.suspends().NotBeforeMs; again != deadline || len(numbers) != 2 || numbers[0] == numbers[1] {
-						s.Fatalf("sent %v, and the deadline moved from %d to %d", numbers, deadline, again)
-					}
-					if result == "true false" {
-						check(s.T, work.Answer(s.Context(), s.r, "job", numbers[1], true))
-					}
-					s.completes(result)
-					s.warns("cannot decode the answer")
-				})
+	for _, result := range []string{"true false", "false true"} {
+		t.Run(result, func(t *testing.T) {
+			var numbers []uint64
+			play(t, func(ctx context.Context, s script) (any, error) {
+				answer, err := work.Question[bool](ctx, s.run, "ok?", 5*time.Minute, func(_ context.Context, number uint64) error {
+					numbers = append(numbers, number)
+					return nil
+				}).Await(ctx)
+				return fmt.Sprint(answer, errors.Is(err, work.ErrNoAnswer)), s.nap(ctx)
+			}, func(s *scenario) {
+				deadline := s.suspends().NotBeforeMs
+				check(s.T, work.Answer(s.Context(), s.r, "job", numbers[0], "yes"))
+				if again := s.suspends().NotBeforeMs; again != deadline || len(numbers) != 2 || numbers[0] == numbers[1] {
+					s.Fatalf("sent %v, and the deadline moved from %d to %d", numbers, deadline, again)
+				}
+				if result == "true false" {
+					check(s.T, work.Answer(s.Context(), s.r, "job", numbers[1], true))
+				}
+				s.completes(result)
+				s.warns("cannot decode the value for question 'ok?' into bool")
 			})
-		}
+		})
 	}
 }
 
 func TestTimer_KeepsItsDeadlineAfterADeploy(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		if !s.deployed.Load() {
-			_ = s.nap(ctx)
+		grace := 10 * time.Minute
+		if s.deployed.Load() {
+			grace = time.Second
 		}
-		_, err := work.Timer(ctx, s.run, "grace", 10*time.Minute).Await(ctx)
+		timer := work.Timer(ctx, s.run, "grace", grace)
+		if err := s.nap(ctx); err != nil {
+			return nil, err
+		}
+		_, err := timer.Await(ctx)
 		return nil, errors.Join(err, s.do(ctx, "erase", nil))
 	}, func(s *scenario) {
 		s.suspends()
 		s.deployed.Store(true)
-		time.Sleep(10 * time.Minute)
+		time.Sleep(9 * time.Minute)
 		s.did("")
+		time.Sleep(time.Minute)
+		s.did("erase")
 		s.completes("<nil>")
-		s.logs("steps=[nap]", 1)
-		s.warns(`["nap"]`)
 	})
 }
 
-func TestWait_ReportsAContextDeadline(t *testing.T) {
+func TestWait_RejectsANativeDeadline(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Hour)
 		defer cancel()
 		return nil, s.listen(ctx, "approve")
 	}, func(s *scenario) {
-		s.suspends()
-		s.logs("a context deadline does not limit a wait", 1)
-		s.logs("!BADKEY", 0)
+		s.fails(work.FailureInvalidStep, "use work.WithTimeout")
 	})
 }
 
-func TestVersion(t *testing.T) {
-	waitFor := func(ctx context.Context, s script) error { _, err := work.WaitFor[any](ctx, s.run, "go"); return err }
-	listen := func(ctx context.Context, s script) error { return s.listen(ctx, "go") }
-	stepThenWait := func(ctx context.Context, s script) error { return errors.Join(s.do(ctx, "old", nil), waitFor(ctx, s)) }
-	newStep := func(ctx context.Context, s script) (err error) {
-		if s.deployed.Load() {
-			err = s.do(ctx, "audit", nil)
-		}
-		return err
-	}
-	movedStep := func(ctx context.Context, s script) error {
-		if !s.deployed.Load() {
-			_ = s.do(ctx, "moved", nil)
-		}
-		return listen(ctx, s)
-	}
-	none := func(context.Context, script) error { return nil }
-	for _, test := range []struct {
-		name, want    string
-		before, after func(context.Context, script) error
-	}{
-		{"the job waits before the marker", "2", listen, none},
-		{"it waits there in WaitFor", "2", waitFor, none},
-		{"it waits after the marker", "0", none, listen},
-		{"it waits there in WaitFor, which leaves no entry", "0", none, waitFor},
-		{"a new step before the marker proves nothing", "0", newStep, waitFor},
-		{"it has a result after the marker", "0", none, stepThenWait},
-		{"it has one that new code calls later", "0", movedStep, func(ctx context.Context, s script) (err error) {
-			if s.deployed.Load() {
-				err = s.do(ctx, "moved", nil)
-			}
-			return err
-		}},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			play(t, func(ctx context.Context, s script) (version any, _ error) {
-				_ = test.before(ctx, s)
-				if s.deployed.Load() {
-					version, _ = work.Version(ctx, s.run, "change", 2)
-				}
-				return version, errors.Join(test.after(ctx, s), s.nap(ctx))
-			}, func(s *scenario) {
-				s.suspends()
-				s.deployed.Store(true)
-				s.signal("go", nil)
-				s.completes(test.want)
-			})
-		})
-	}
-	t.Run("a new job gets the latest, and older code leaves it alone", func(t *testing.T) {
-		play(t, func(ctx context.Context, s script) (any, error) {
-			version, _ := work.Version(ctx, s.run, "change", map[bool]int{false: 2, true: 1}[s.deployed.Load()])
-			return version, s.nap(ctx)
-		}, func(s *scenario) {
-			s.suspends()
-			s.deployed.Store(true)
-			time.Sleep(time.Minute)
-			if runs := s.record().Runs; runs.LastFailure == nil || runs.LastFailure.Code != work.FailureStepChanged {
-				s.Errorf("%+v", runs)
-			}
-			s.deployed.Store(false)
-			s.completes("2")
-		})
-	})
-	t.Run("a continued job may have passed it", func(t *testing.T) {
-		play(t, func(ctx context.Context, s script) (version any, _ error) {
-			if s.deployed.Load() {
-				version, _ = work.Version(ctx, s.run, "change", 1)
-			}
-			return version, s.do(ctx, "charge", s.down())
-		}, func(s *scenario) {
-			s.fails("down", "")
-			check(s.T, s.resume(registry.Continuation{}))
-			s.completes("0")
-		})
-	})
-}
-
-func TestFuture_IsAwaitedAgainByARetriedStep(t *testing.T) {
+func TestFuture_IsAwaitedAgainAfterATimeout(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		timer := work.Timer(ctx, s.run, "timer", time.Minute)
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			if s.note("outer") == 1 {
-				cancel()
-			}
-			_, err := timer.Await(ctx)
-			return "fired", err
-		}, work.StepAttempts(2))
-	}, func(s *scenario) { s.completes("fired") })
+		limited, cancel := work.WithTimeout(ctx, s.run, "patience", time.Second)
+		defer cancel()
+		_, first := timer.Await(limited)
+		_, err := timer.Await(ctx)
+		return codeOf(first), err
+	}, func(s *scenario) { s.completes(work.FailureInterrupted) })
 }

@@ -3,6 +3,7 @@ package work
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -33,16 +34,19 @@ func (h *workflowHost) ReadJob(awaited *workflow.AwaitedJob) error {
 	err := leasing.RetryWhileTrusted(h.ctx, a.Lease, func(ctx context.Context) (err error) {
 		job, err = getJob(ctx, a.worker.registry, awaited.ID)
 		if err == nil && job.Status.AwaitOutput == nil {
-			err = a.checkDeadlock(ctx, &job, awaited.Siblings)
+			err = a.checkDeadlock(ctx, &job, awaited)
 		}
 		return err
 	})
+	if err != nil {
+		return fmt.Errorf("cannot await job `%s`: %w", awaited.ID, handlerError(err))
+	}
 	if cause := job.Provenance.CausedBy; awaited.Siblings == nil && cause != nil && cause.ProcessID == a.ID() {
 		awaited.Siblings = []string{job.ID}
 	}
 	awaited.Output = nil // the job may have been continued
-	if err != nil || job.Status.AwaitOutput == nil {
-		return err
+	if job.Status.AwaitOutput == nil {
+		return nil
 	}
 	output := *job.Status.AwaitOutput
 	if at := largeResultOf(&job); at != nil {
@@ -52,7 +56,7 @@ func (h *workflowHost) ReadJob(awaited *workflow.AwaitedJob) error {
 		})
 	}
 	if err == nil {
-		awaited.EndedMs = job.UpdatedAtMs
+		awaited.EndedMs, awaited.Succeeded = job.EndedAtMs, output.Kind == registry.OutputSuccess
 		awaited.Output, err = journal.Marshal(output)
 	}
 	return err
@@ -60,9 +64,10 @@ func (h *workflowHost) ReadJob(awaited *workflow.AwaitedJob) error {
 
 // checkDeadlock returns an error if a job, or one of the siblings that the suspension also waits for,
 // cannot start before this one has finished.
-func (a *attempt) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, siblings []string) error {
+func (a *attempt) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, awaited *workflow.AwaitedJob) error {
 	err := jobs.CheckDeadlock(ctx, a.worker.registry, &a.Process, child)
-	if mayHoldKey := a.Process.Serial != nil || a.Process.Parent != nil; err != nil || len(siblings) < 2 || !mayHoldKey {
+	mayHoldKey := a.Process.Serial != nil || a.Process.Parent != nil
+	if err != nil || !mayHoldKey || len(awaited.Siblings) < 2 || awaited.WasRead { // a list is too costly for each poll
 		return err
 	}
 	pages := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
@@ -70,7 +75,7 @@ func (a *attempt) checkDeadlock(ctx context.Context, child *registry.ProcessReco
 		return a.worker.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: a.ID()}, page)
 	}
 	for sibling, err := range registry.Each(ctx, pages) {
-		if err == nil && sibling.SerialWait != nil && slices.Contains(siblings, sibling.ID) {
+		if err == nil && sibling.SerialWait != nil && slices.Contains(awaited.Siblings, sibling.ID) {
 			err = jobs.CheckDeadlock(ctx, a.worker.registry, &a.Process, &sibling)
 		}
 		if err != nil {

@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"context"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -20,9 +21,13 @@ type AwaitedJob struct {
 	// Siblings has the jobs, including this one, that all have to finish before a replay is worthwhile. It is
 	// nil unless they are probably caused by the waiting job.
 	Siblings []string
-	// Output is set once the job has finished, at EndedMs.
-	Output  registry.JSON
-	EndedMs uint64
+	// Output is set once the job has finished, at EndedMs. It is final only if the job has succeeded, since a
+	// failed one may be continued.
+	Output    registry.JSON
+	EndedMs   uint64
+	Succeeded bool
+	// WasRead is set after the first read.
+	WasRead bool
 }
 
 // AwaitJob returns the call that has the job's output, which is the same in every wait for that job.
@@ -32,19 +37,24 @@ func (w *Workflow) AwaitJob(ctx context.Context, job *AwaitedJob) (*Call, error)
 	if c == nil {
 		c = &Call{Kind: journal.KindCounted, Path: path, job: job}
 		w.Make(ctx, c)
+	} else if !c.Done() && !slices.Equal(c.job.Siblings, job.Siblings) {
+		c.job.Siblings = nil // one of the waits can proceed without those
 	}
 	_, err := w.Select(ctx, &c.Future)
 	return c, err
 }
 
 func (a *Attempt) readJobs(calls []awaitedCall) error {
+	// A result that is known precedes the end of any job that was unfinished, so those need not be read yet.
+	hasResult := slices.ContainsFunc(calls, func(c awaitedCall) bool { return c.job != nil && c.job.Succeeded && !c.item.isHeld() })
 	for _, c := range calls {
-		if c.job == nil {
+		if c.job == nil || c.job.Succeeded || hasResult && c.job.WasRead && c.job.Output == nil {
 			continue
 		}
 		if err := a.host.ReadJob(c.job); err != nil {
 			return err
 		}
+		c.job.WasRead = true
 	}
 	return nil
 }
@@ -65,8 +75,10 @@ func (a *Attempt) suspension(awaits jobs.Condition) Ending {
 		return Ending{Awaits: &preferred, Fallback: &fallback}
 	}
 	var awaited []*AwaitedJob
+	seen := make(map[*AwaitedJob]bool)
 	for _, c := range a.live.awaitedCalls() {
-		if c.job != nil {
+		if c.job != nil && !seen[c.job] {
+			seen[c.job] = true
 			awaited = append(awaited, c.job)
 		}
 	}
