@@ -102,6 +102,23 @@ func TestContinueAsNew_RejectsAnInputThatIsConvertedAgain(t *testing.T) {
 	})
 }
 
+func TestContinueAsNew_RetainsAWarningAboutItsInput(t *testing.T) {
+	newYork, err := time.LoadLocation("America/New_York")
+	check(t, err)
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.note("run") > 3 {
+			return "continued", nil
+		}
+		return nil, work.ContinueAsNew(ctx, s.run, time.Now().In(newYork))
+	}, func(s *scenario) {
+		s.completes("continued")
+		s.warns("the next input changes when it is stored")
+		if warnings := s.record().Runs.Warnings; len(warnings) != 1 {
+			s.Errorf("the job's warnings are %q, want one", warnings)
+		}
+	})
+}
+
 func TestContinueAsNew_GivesStepsNewKeys(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Do(ctx, s.run, "charge", func(ctx context.Context) (any, error) {
@@ -167,39 +184,37 @@ func TestContinueAsNew_LosesToACancelRequest(t *testing.T) {
 
 func TestContinueAsNew_FailsWhileSomethingIsOpen(t *testing.T) {
 	for message, handler := range map[string]scenarioHandler{
-		`inside step "outer"`: func(ctx context.Context, s script) (any, error) {
+		"is inside a step": func(ctx context.Context, s script) (any, error) {
 			return work.Do(ctx, s.run, "outer", s.next)
 		},
-		"inside an item of a Map": func(ctx context.Context, s script) (any, error) {
+		"inside work.Go or work.Map": func(ctx context.Context, s script) (any, error) {
 			return work.Map(ctx, s.run, "pages", []int{0}, 1, func(ctx context.Context, _ int) (any, error) { return s.next(ctx) })
 		},
 		"returned a result instead": func(ctx context.Context, s script) (any, error) {
 			_, _ = s.next(ctx)
 			return "done", nil
 		},
-		"still in progress": func(ctx context.Context, s script) (any, error) {
-			go work.Do(ctx, s.run, "slow", s.slow("slow", time.Minute))
-			time.Sleep(time.Second)
+		"step 'slow' was given up": func(ctx context.Context, s script) (any, error) {
+			work.Go(ctx, s.run, func(ctx context.Context) (string, error) {
+				return work.Do(ctx, s.run, "slow", s.slow("slow", time.Minute))
+			})
+			if err := s.shortNap(ctx); err != nil {
+				return nil, err
+			}
 			return s.next(ctx)
 		},
 		"has taken a signal since": func(ctx context.Context, s script) (any, error) {
 			_, next := s.next(ctx)
 			return nil, cmp.Or(s.listen(ctx, "message"), next)
 		},
-		"unfinished child": func(ctx context.Context, s script) (any, error) {
+		"child 'child' was not awaited": func(ctx context.Context, s script) (any, error) {
 			work.Spawn[any](ctx, s.run, "child", "unserved", nil)
-			return s.next(ctx)
-		},
-		"use work.OnSignal": func(ctx context.Context, s script) (any, error) {
-			if _, err := work.WaitFor[string](ctx, s.run, "message"); err != nil {
-				return nil, err
-			}
 			return s.next(ctx)
 		},
 	} {
 		t.Run(message, func(t *testing.T) {
 			play(t, handler, func(s *scenario) {
-				if message == "has taken a signal since" || message == "use work.OnSignal" { // the others may have failed already
+				if message == "has taken a signal since" { // the others may have failed already
 					s.signal("message", "a")
 				}
 				s.fails(work.FailureInvalidStep, message)
@@ -244,7 +259,7 @@ func TestContinueAsNew_JoinedWithNoFailure(t *testing.T) {
 	t.Run("stopped branch", func(t *testing.T) { playStrict(t, stoppedBranch, continues) })
 	t.Run("same input", func(t *testing.T) { playStrict(t, request(1), continues) })
 	t.Run("another input", func(t *testing.T) {
-		playStrict(t, request(2), func(s *scenario) { s.fails(work.FailureInvalidStep, "requests with different inputs") })
+		playStrict(t, request(2), func(s *scenario) { s.fails(work.FailureInvalidStep, "return only that one") })
 	})
 }
 
@@ -329,15 +344,15 @@ func turns(enough func(ctx context.Context, s script, turn int) (bool, error)) s
 	}
 }
 
-func TestShouldContinueAsNew_CanBeAddedToALongJob(t *testing.T) {
+func TestShouldContinueAsNew_IsTrueOnceTheJournalIsLong(t *testing.T) {
 	play(t, turns(func(ctx context.Context, s script, _ int) (bool, error) {
 		return work.ShouldContinueAsNew(ctx, s.run, "long")
 	}), func(s *scenario) {
+		s.deployed.Store(true)
 		for range 3 {
 			s.signal("message", strings.Repeat("m", 800_000))
+			s.suspends()
 		}
-		s.suspends()
-		s.deployed.Store(true)
 		for _, message := range strings.Fields("a b c") {
 			s.signal("message", message)
 			s.suspends()
@@ -350,6 +365,17 @@ func TestShouldContinueAsNew_CanBeAddedToALongJob(t *testing.T) {
 	})
 }
 
+// staysDiverged checks that the job is retried, because its replay lacks a call.
+func (s *scenario) staysDiverged(call string) {
+	s.Helper()
+	time.Sleep(time.Minute)
+	job := s.record()
+	failure := job.Runs.LastFailure
+	if job.Status.State.Terminal() || failure == nil || failure.Code != work.FailureReplayDiverged || !strings.Contains(failure.Message, "expected "+call) {
+		s.Fatalf("the job is %s after the failure %+v", job.Status.State, failure)
+	}
+}
+
 func TestContinueAsNew_DropsNoSignalThatAnEarlierAttemptTook(t *testing.T) {
 	play(t, turns(func(context.Context, script, int) (bool, error) { return true, nil }), func(s *scenario) {
 		s.signal("message", "a")
@@ -357,7 +383,10 @@ func TestContinueAsNew_DropsNoSignalThatAnEarlierAttemptTook(t *testing.T) {
 		s.suspends()
 		s.deployed.Store(true)
 		s.signal("message", "c")
-		s.fails(work.FailureStepChanged, `before "1/message"`)
+		s.staysDiverged("signal '1/message'")
+		s.deployed.Store(false)
+		s.signal("message", "bye")
+		s.completes("3")
 	}, work.Attempts(1))
 }
 

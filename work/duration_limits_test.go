@@ -30,7 +30,9 @@ func TestDelay_LongDurationDoesNotOverflow(t *testing.T) {
 				attempts++
 				return nil, work.Retry(wait, errors.New("not yet"))
 			})
-			work.Handle(w, "sleeps", func(ctx context.Context, run *work.Run, _ any) (any, error) { return nil, work.Sleep(ctx, run, wait) })
+			work.Handle(w, "sleeps", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+				return work.Timer(ctx, run, "sleep", wait).Await(ctx)
+			})
 		}, func(t *testing.T, r work.Registry) {
 			submit(t, r, "later", nil, work.After(wait))
 			submit(t, r, "again", nil)
@@ -57,7 +59,8 @@ func TestDelay_NegativeMeansNone(t *testing.T) {
 			if run.Attempt() < 5 {
 				return "", errors.New("busy")
 			}
-			return "done", work.Sleep(ctx, run, longAgo)
+			_, err := work.Timer(ctx, run, "sleep", longAgo).Await(ctx)
+			return "done", err
 		})
 	}, func(t *testing.T, r work.Registry) {
 		began := time.Now()

@@ -29,7 +29,7 @@ func TestFanOut_ManyChildrenShareOneWait(t *testing.T) {
 		})
 		work.Handle(w, "parent", func(ctx context.Context, run *work.Run, _ any) (int, error) {
 			starts++
-			ids, err := work.Step(ctx, run, "split", func(ctx context.Context) ([]string, error) {
+			ids, err := work.Do(ctx, run, "split", func(ctx context.Context) ([]string, error) {
 				splits++
 				var ids []string
 				var all []work.Submission

@@ -3,6 +3,7 @@ package work_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -11,16 +12,17 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion: it comes when that one is open.
+// TestQuestion_RepeatedAnswerDoesNotAnswerTheNextQuestion: it comes when that one is open.
 // Covers G24.
-func TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion(t *testing.T) {
+func TestQuestion_RepeatedAnswerDoesNotAnswerTheNextQuestion(t *testing.T) {
 	var mails chan uint64
 	worktest.Run(t, func(w *work.Worker) {
 		mails = make(chan uint64, 10)
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (string, error) {
 			answers := ""
-			for range 2 {
-				answer, err := work.Ask[string](ctx, run, "approve", time.Hour, func(_ context.Context, number uint64) error { mails <- number; return nil })
+			for i := range 2 {
+				ctx := work.Scope(ctx, fmt.Sprint(i))
+				answer, err := work.Question[string](ctx, run, "approve", time.Hour, func(_ context.Context, number uint64) error { mails <- number; return nil }).Await(ctx)
 				if err != nil {
 					return "", err
 				}
@@ -54,15 +56,15 @@ func TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion(t *testing.T) {
 	})
 }
 
-// TestAsk_HasItsOwnTimeout: then it is closed, and the job goes on.
-func TestAsk_HasItsOwnTimeout(t *testing.T) {
+// TestQuestion_HasItsOwnTimeout: then it is closed, and the job goes on.
+func TestQuestion_HasItsOwnTimeout(t *testing.T) {
 	var number chan uint64
 	worktest.Run(t, func(w *work.Worker) {
 		number = make(chan uint64, 1)
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (string, error) {
-			_, err := work.Ask[string](ctx, run, "approve", time.Hour, func(_ context.Context, n uint64) error { number <- n; return nil })
+			_, err := work.Question[string](ctx, run, "approve", time.Hour, func(_ context.Context, n uint64) error { number <- n; return nil }).Await(ctx)
 			if errors.Is(err, work.ErrNoAnswer) {
-				return work.WaitFor[string](ctx, run, "phone")
+				return work.OnSignal[string](ctx, run, "phone").Await(ctx)
 			}
 			return "", err
 		})
@@ -81,22 +83,22 @@ func TestAsk_HasItsOwnTimeout(t *testing.T) {
 	})
 }
 
-// TestAsk_SendFails keeps its number, and is sent again.
-func TestAsk_SendFails(t *testing.T) {
+// TestQuestion_SendFails keeps its number, and is sent again.
+func TestQuestion_SendFails(t *testing.T) {
 	var sent []uint64
 	var asked chan uint64
 	var answered chan struct{}
 	worktest.Run(t, func(w *work.Worker) {
 		asked, answered = make(chan uint64), make(chan struct{})
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (*bool, error) {
-			return work.Ask[*bool](ctx, run, "approve", time.Hour, func(_ context.Context, number uint64) error {
+			return work.Question[*bool](ctx, run, "approve", time.Hour, func(_ context.Context, number uint64) error {
 				if sent = append(sent, number); len(sent) == 1 {
 					return errors.New("the mail server is busy")
 				}
 				asked <- number
 				<-answered // sooner than the mail server
 				return nil
-			})
+			}).Await(ctx)
 		})
 	}, func(t *testing.T, r work.Registry) {
 		submit(t, r, "order", nil)
@@ -109,10 +111,10 @@ func TestAsk_SendFails(t *testing.T) {
 	}
 }
 
-func TestAsk_StepInsideSendIsExplained(t *testing.T) {
+func TestQuestion_StepInsideSendIsExplained(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.Ask[bool](ctx, s.run, "approve", time.Hour, func(ctx context.Context, _ uint64) error { return s.do(ctx, "mail", nil) })
+		return work.Question[bool](ctx, s.run, "approve", time.Hour, func(ctx context.Context, _ uint64) error { return s.do(ctx, "mail", nil) }).Await(ctx)
 	}, func(s *scenario) {
-		s.fails(work.FailureInvalidStep, `"mail" cannot be inside the send function of work.Ask`)
+		s.fails(work.FailureInvalidStep, "is inside a step")
 	})
 }

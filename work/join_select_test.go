@@ -104,6 +104,12 @@ func TestGroup_RejectsInvalidFutures(t *testing.T) {
 	}
 }
 
+// sendQuestions waits for a moment, since no question is sent during the handler's own code.
+func (s script) sendQuestions(ctx context.Context) error {
+	_, err := work.Timer(ctx, s.run, "moment", time.Millisecond).Await(ctx)
+	return err
+}
+
 // The job is away while all futures become ready, so only their times can decide.
 func TestSelect_EarliestFutureWins(t *testing.T) {
 	names := []string{"timer", "child", "signal", "question", "join"}
@@ -123,6 +129,9 @@ func TestSelect_EarliestFutureWins(t *testing.T) {
 					work.OnSignal[bool](ctx, s.run, "signal"),
 					work.Question[bool](ctx, s.run, "question", time.Hour, func(_ context.Context, n uint64) error { number.Store(n); return nil }),
 					work.Join(ctx, s.spawnAll(ctx, task{Name: "quick"}, task{Name: "slow", Took: readyAfter("join")})...),
+				}
+				if err := s.sendQuestions(ctx); err != nil {
+					return nil, err
 				}
 				if s.run.Attempt() == 1 {
 					return nil, work.Snooze(time.Minute)
@@ -186,7 +195,6 @@ func TestSelect_UndecodableAnswerDoesNotWin(t *testing.T) {
 		return first == deadline, errors.Join(err, waited)
 	}, func(s *treeScenario) {
 		s.completes("true")
-		s.logs("did not ask for recorded steps", 0)
 	})
 }
 
@@ -196,6 +204,9 @@ func TestSelect_UnreadAnswerWinsAfterItsDeadline(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		question := work.Question[bool](ctx, s.run, "ok?", 30*time.Second, func(_ context.Context, n uint64) error { number.Store(n); return nil })
 		reminder := work.Timer(ctx, s.run, "reminder", 20*time.Second)
+		if err := s.sendQuestions(ctx); err != nil {
+			return nil, err
+		}
 		time.Sleep(time.Minute)
 		first, err := work.Select(ctx, question, reminder)
 		return first == question, err
@@ -223,7 +234,7 @@ func TestSelect_LosersRemainPending(t *testing.T) {
 	})
 }
 
-func TestSelect_SharedByGoroutines(t *testing.T) {
+func TestSelect_SharedByBranches(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		a, b := work.OnSignal[any](ctx, s.run, "a"), work.OnSignal[any](ctx, s.run, "b")
 		choose := func(ctx context.Context) error {
@@ -233,11 +244,10 @@ func TestSelect_SharedByGoroutines(t *testing.T) {
 			}
 			return err
 		}
-		return nil, group(ctx, choose, func(ctx context.Context) error { time.Sleep(time.Second); return choose(ctx) })
+		return nil, s.inBranches(ctx, choose, choose)
 	}, func(s *treeScenario) {
 		s.signal("a", nil)
 		s.signal("b", nil)
-		s.beforeWrite.Store(&hook{"work.outcome:a", func() { time.Sleep(2 * time.Second) }})
 		s.completes("<nil>")
 		s.did("true true")
 		s.ran(1, 0)
@@ -255,7 +265,7 @@ func TestSuspension_IsSharedByConcurrentWaits(t *testing.T) {
 				return s.do(ctx, name, nil)
 			}
 		}
-		return nil, group(ctx, fanOut("one", 30*time.Second), fanOut("two", 90*time.Second), s.nap, func(ctx context.Context) error { return s.listen(ctx, "go") })
+		return nil, s.inBranches(ctx, fanOut("one", 30*time.Second), fanOut("two", 90*time.Second), s.nap, func(ctx context.Context) error { return s.listen(ctx, "go") })
 	}, func(s *treeScenario) {
 		time.Sleep(2 * time.Minute)
 		s.signal("go", nil)
@@ -284,6 +294,9 @@ func TestGroup_InterruptedMemberReplaysAsItRan(t *testing.T) {
 		done, cancel := context.WithCancel(ctx)
 		cancel()
 		results, failed := work.Settle(ctx, s.spawn(done, task{Name: "never"}), s.spawn(ctx, task{Name: "child"})).Await(ctx)
+		if errors.Is(failed, work.ErrWaiting) {
+			return nil, failed
+		}
 		s.note(fmt.Sprintf("%q:%s", results[len(results)/2:], codeOf(failed)))
 		return nil, s.shortNap(ctx)
 	}, func(s *treeScenario) {
@@ -292,21 +305,20 @@ func TestGroup_InterruptedMemberReplaysAsItRan(t *testing.T) {
 	})
 }
 
-func TestGroup_ErrgroupReportsTheSameOneInEveryReplay(t *testing.T) {
+func TestGroup_OfBranchesReportsTheSameFailureInEveryReplay(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
-		branch := func(code string, took, replayDelay time.Duration) func(context.Context) error {
+		branch := func(code string, took time.Duration) func(context.Context) error {
 			child := s.spawn(ctx, task{Name: code, Code: code, Took: took})
-			return func(branchCtx context.Context) error {
-				if s.run.Attempt() > 1 {
-					time.Sleep(replayDelay)
-					_, err := work.All(branchCtx, child)
-					return err
-				}
-				_, err := work.All(ctx, child) // both failures are recorded, as in a close race
+			return func(ctx context.Context) error {
+				_, err := work.All(ctx, child)
 				return err
 			}
 		}
-		s.note(codeOf(group(ctx, branch("first", 0, 10*time.Millisecond), branch("second", 50*time.Millisecond, 0))))
+		err := s.inBranches(ctx, branch("second", 50*time.Millisecond), branch("first", 0))
+		if errors.Is(err, work.ErrWaiting) {
+			return nil, err
+		}
+		s.note(codeOf(err))
 		return nil, s.shortNap(ctx)
 	}, func(s *treeScenario) {
 		s.completes("<nil>")

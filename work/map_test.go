@@ -68,8 +68,7 @@ func TestMap_LateItemWakesTheJob(t *testing.T) {
 			case "reply":
 				return nil, s.listen(ctx, item)
 			case "pause":
-				time.Sleep(30 * time.Second) // it outlasts the confirmation
-				return nil, nil
+				return nil, s.shortNap(ctx)
 			}
 			return nil, s.do(ctx, item, nil)
 		})
@@ -87,28 +86,6 @@ func TestMap_ItemAfterAWaitingOneDoesNotWakeTheJob(t *testing.T) {
 	}, func(s *scenario) {
 		time.Sleep(time.Hour)
 		s.ran(1, 0)
-	})
-}
-
-func TestMap_StepThatIgnoresSkippedItemsIsNotRecorded(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		if s.run.Attempt() == 1 {
-			// This ends the attempt during the first item, as a shutdown would.
-			time.AfterFunc(time.Second, func() { _ = s.do(ctx, "", nil) })
-		}
-		return work.Do(ctx, s.run, "batch", func(ctx context.Context) ([]string, error) {
-			sent, _ := work.Map(ctx, s.run, "m", []string{"a", "b"}, 1, func(ctx context.Context, item string) (string, error) {
-				return item, s.take(ctx, item, 2*time.Second)
-			})
-			return sent, nil
-		})
-	}, func(s *scenario) {
-		s.fails(work.FailureInvalidStep, "")
-		for _, entry := range s.entries() {
-			if entry.Name == "batch" {
-				s.Errorf("the step is recorded with %s", entry.Value)
-			}
-		}
 	})
 }
 
@@ -165,6 +142,6 @@ func TestMap_StepErrorDoesNotHideAnotherError(t *testing.T) {
 		return nil, err
 	}, func(s *scenario) {
 		s.completes("handled")
-		s.did("declined ship")
+		s.didInAnyOrder("declined ship")
 	})
 }

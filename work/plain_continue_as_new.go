@@ -32,6 +32,9 @@ func (p *plainHost) continueAsNew(ctx context.Context, input registry.JSON, alte
 			return nil, err
 		}
 		if w.CancelReason() != nil {
+			if ctx.Err() == nil { // only a cleanup has a live context now
+				return nil, cannotContinue("the job is canceled: leave the call out of its cleanup")
+			}
 			return nil, ErrCancelRequested
 		}
 		return nil, p.locked(func(*baseCall) error {
@@ -45,11 +48,12 @@ func (p *plainHost) continueAsNew(ctx context.Context, input registry.JSON, alte
 	return err
 }
 
+func cannotContinue(problem string) error {
+	return Fail(FailureInvalidStep, errors.New("cannot continue as new: "+problem))
+}
+
 // acceptContinuation takes the handler's error. It returns the next input instead, if that is all the error has.
 func (p *plainHost) acceptContinuation(err error) (registry.JSON, error) {
-	cannotContinue := func(problem string) error {
-		return Fail(FailureInvalidStep, errors.New("cannot continue as new: "+problem))
-	}
 	// The handler may have stopped goroutines of its own.
 	isFailure := func(link error) bool {
 		return len(errorTree(link)) == 1 && link != ErrContinueAsNew && link != context.Canceled

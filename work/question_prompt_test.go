@@ -157,12 +157,10 @@ func TestQuestionWith_AsksAgainWithTheSchemaOfTheNewType(t *testing.T) {
 
 func TestAnswer_IsRejectedOnceTheJobHasGivenTheQuestionUp(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		_, err := work.Do(ctx, s.run, "review", func(ctx context.Context) (bool, error) {
-			approval := work.QuestionWith[bool](ctx, s.run, "approve", time.Hour, work.Prompt{})
-			_, err := work.Select(ctx, approval, work.Timer(ctx, s.run, "patience", time.Minute))
-			return false, err
-		})
-		if err != nil {
+		review, cancel := work.WithTimeout(ctx, s.run, "patience", time.Minute)
+		defer cancel()
+		_, err := work.QuestionWith[bool](review, s.run, "approve", time.Hour, work.Prompt{}).Await(review)
+		if !errors.Is(err, context.DeadlineExceeded) {
 			return nil, err
 		}
 		return work.OnSignal[string](ctx, s.run, "next").Await(ctx)
@@ -329,14 +327,14 @@ func TestQuestion_NullIsNotFalse(t *testing.T) {
 	})
 }
 
-func TestAsk_ReplaysItsSkippedAndIncompleteAnswers(t *testing.T) {
+func TestQuestion_ReplaysItsSkippedAndIncompleteAnswers(t *testing.T) {
 	send := func(context.Context, uint64) error { return nil }
 	play(t, func(ctx context.Context, s script) (any, error) {
-		amount, err := work.Ask[refund](ctx, s.run, "amount", time.Hour, send)
+		amount, err := work.Question[refund](ctx, s.run, "amount", time.Hour, send).Await(ctx)
 		if err != nil {
 			return nil, err
 		}
-		approved, err := work.Ask[bool](ctx, s.run, "approve", time.Hour, send)
+		approved, err := work.Question[bool](ctx, s.run, "approve", time.Hour, send).Await(ctx)
 		return []any{amount.Cents, approved}, err
 	}, func(s *scenario) {
 		for _, answer := range []any{struct{}{}, refund{5}, "yes", true} {

@@ -166,17 +166,8 @@ func TestSignalOrSubmit_AHandlerCannotReturnBeforeASignalThatItHasTaken(t *testi
 		return nil, errors.Join(s.listen(ctx, "message"), errors.New("503"))
 	}, func(s *scenario) {
 		s.send("a")
-		s.fails(work.FailureStepChanged, `before "message"`)
+		s.staysDiverged("signal 'message'")
 	}, withKey, work.After(time.Second), work.Attempts(2))
-}
-
-func TestSignalOrSubmit_RejectsTheDeprecatedWait(t *testing.T) {
-	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.WaitFor[string](ctx, s.run, "message")
-	}, func(s *scenario) {
-		s.send("a")
-		s.fails(work.FailureInvalidStep, "use work.OnSignal")
-	}, withKey)
 }
 
 // Covers G23.

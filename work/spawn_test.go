@@ -33,7 +33,8 @@ type treeScenario struct {
 	deaf, loseResponse atomic.Bool
 	// beforeWrite runs once, before the next batch or append whose replay key contains its text.
 	beforeWrite atomic.Pointer[hook]
-	batches     atomic.Int64
+	// batches counts those that spawn children.
+	batches atomic.Int64
 }
 
 type hook struct {
@@ -54,10 +55,17 @@ func (s *treeScenario) AppendEvent(ctx context.Context, id string, request regis
 	return s.Registry.AppendEvent(ctx, id, request, fence)
 }
 
+func isRegistration(o registry.Operation) bool {
+	_, ok := o.(operation.RegisterProcess)
+	return ok
+}
+
 func (s *treeScenario) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
 	if first, ok := operations[0].(operation.AppendEvent); ok && first.Request.Replay != nil {
-		s.batches.Add(1)
 		s.intercept(first.Request)
+	}
+	if slices.ContainsFunc(operations, isRegistration) {
+		s.batches.Add(1)
 	}
 	answers, err := s.Registry.Batch(ctx, operations)
 	if s.loseResponse.CompareAndSwap(true, false) {
@@ -213,19 +221,14 @@ func TestSpawn_RejectsAStaleOwner(t *testing.T) {
 // Covers G15.
 func TestSpawn_ReplayFindsTheSameChildren(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
-		id, err := work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
-			id := s.spawn(ctx, task{Name: "inner"}).JobID()
-			if s.note(id) == 1 {
-				return "", errors.New("try again")
-			}
-			return id, nil
-		})
+		inner := s.spawn(work.Scope(ctx, "outer"), task{Name: "inner"})
+		s.note(inner.JobID())
 		last := s.spawn(ctx, task{Name: "last"})
 		if s.run.Attempt() == 1 {
 			return nil, errors.New("try again")
 		}
-		_, failed := last.Await(ctx)
-		return s.note(id), errors.Join(err, failed)
+		_, err := work.All(ctx, inner, last)
+		return s.note(inner.JobID()), err
 	}, func(s *treeScenario) {
 		s.loseResponse.Store(true)
 		s.completes("3")
@@ -317,10 +320,14 @@ func TestSpawn_FinishedParentCancelsAttachedChildren(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			playTree(t, func(ctx context.Context, s script) (any, error) {
-				s.spawn(ctx, task{Name: "middle", Below: []task{{Name: "leaf", Took: time.Hour}}})
-				s.spawn(ctx, task{Name: "queued"}, work.After(time.Hour))
+				middle := s.spawn(ctx, task{Name: "middle", Below: []task{{Name: "leaf", Took: time.Hour}}})
+				queued := s.spawn(ctx, task{Name: "queued"}, work.After(time.Hour))
 				s.spawn(ctx, task{Name: "detached", Took: time.Hour}, work.Detached())
-				succeed, err := work.OnSignal[bool](ctx, s.run, "succeed").Await(ctx)
+				decision := work.OnSignal[bool](ctx, s.run, "succeed")
+				if _, err := work.Select(ctx, decision, middle, queued); err != nil {
+					return nil, err
+				}
+				succeed, err := decision.Await(ctx)
 				if err == nil && !succeed {
 					err = work.Fail("declined", nil)
 				}
@@ -421,7 +428,7 @@ func TestSpawn_WarnsOfADetachedChildThatDoesNotStart(t *testing.T) {
 		return "done", nil
 	}, func(s *scenario) {
 		s.completes("done")
-		s.warns(`child "mail" was not started`)
-		s.logs("was not started", 1)
+		s.warns("child 'mail' did not start")
+		s.logs("child 'mail' did not start", 1)
 	})
 }

@@ -59,7 +59,8 @@ func TestJobs_CanBeObserved(t *testing.T) {
 			if err := run.Progress("half"); err != nil {
 				return "", err
 			}
-			return in, work.Sleep(ctx, run, time.Hour)
+			_, err := work.Timer(ctx, run, "pause", time.Hour).Await(ctx)
+			return in, err
 		})
 	}
 	worktest.Run(t, handle, func(t *testing.T, r work.Registry) {

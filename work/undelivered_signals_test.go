@@ -35,11 +35,8 @@ func TestUndeliveredSignals_GoToTheNextGeneration(t *testing.T) {
 		"losing Join": {want: "a b", first: func(ctx context.Context, s script) error {
 			return s.joinUntilIdle(ctx, s.waitsFor(ctx, 3))
 		}},
-		"losing Join in a step": {want: "a b", first: func(ctx context.Context, s script) error {
-			_, err := work.Do(ctx, s.run, "batch", func(ctx context.Context) (any, error) {
-				return nil, s.joinUntilIdle(ctx, s.waitsFor(ctx, 3))
-			})
-			return err
+		"losing Join in a branch": {want: "a b", first: func(ctx context.Context, s script) error {
+			return s.inBranches(ctx, func(ctx context.Context) error { return s.joinUntilIdle(ctx, s.waitsFor(ctx, 3)) })
 		}},
 		"winning Join": {want: "c d", first: func(ctx context.Context, s script) error {
 			return s.joinUntilIdle(ctx, s.waitsFor(ctx, 2))
@@ -52,12 +49,12 @@ func TestUndeliveredSignals_GoToTheNextGeneration(t *testing.T) {
 			_, err := waits[0].Await(ctx)
 			return err
 		}},
-		"member that a step awaits": {want: "b c", first: func(ctx context.Context, s script) error {
+		"member that a branch awaits": {want: "b c", first: func(ctx context.Context, s script) error {
 			waits := s.waitsFor(ctx, 3)
 			if err := s.joinUntilIdle(ctx, waits); err != nil {
 				return err
 			}
-			_, err := work.Do(ctx, s.run, "read", waits[0].Await)
+			_, err := work.Go(ctx, s.run, waits[0].Await).Await(ctx)
 			return err
 		}},
 	} {

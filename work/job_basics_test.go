@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +12,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
+
+var errBusy = errors.New("busy")
 
 // submit submits a job with the id of its kind.
 func submit(t *testing.T, r work.Registry, kind string, input any, opts ...work.Option) {
@@ -36,34 +37,31 @@ func mustResult[T comparable](t *testing.T, r work.Registry, id string, want T) 
 	}
 }
 
-// TestStep_RunsOnce: over failures and waits, and in a loop.
-func TestStep_RunsOnce(t *testing.T) {
-	var did []string
-	worktest.Run(t, func(w *work.Worker) {
-		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (int, error) {
-			total := 0
-			for _, item := range []string{"bread", "milk", "salt"} {
-				price, err := work.Step(ctx, run, "buy", func(context.Context) (int, error) {
-					did = append(did, item)
-					if item == "milk" && run.Attempt() < 3 {
-						return 0, errors.New("sold out")
-					}
-					return len(item), nil
-				})
-				if err != nil {
-					return 0, err
+// TestDo_RunsOnce: over failures of a step and of the handler, and in a loop.
+func TestDo_RunsOnce(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		total := 0
+		for _, item := range []string{"bread", "milk", "salt"} {
+			price, err := work.Do(work.Scope(ctx, item), s.run, "buy", func(context.Context) (int, error) {
+				if s.note(item) < 3 && item == "milk" {
+					return 0, errors.New("sold out")
 				}
-				total += price
+				return len(item), nil
+			})
+			if err != nil {
+				return nil, err
 			}
-			return total, nil
-		})
-	}, func(t *testing.T, r work.Registry) {
-		submit(t, r, "order", nil)
-		mustResult(t, r, "order", 13)
+			if item == "milk" && s.run.Attempt() == 1 {
+				return nil, errBusy
+			}
+			total += price
+		}
+		return total, nil
+	}, func(s *scenario) {
+		s.completes("13")
+		s.did("bread milk milk milk salt")
+		s.ran(2, 1)
 	})
-	if want := []string{"bread", "milk", "milk", "milk", "salt"}; !slices.Equal(did, want) {
-		t.Errorf("it did %v, want %v", did, want)
-	}
 }
 
 // TestWait_ReleasesTheWorker: for signals, a time and another job. One slot is
@@ -71,16 +69,16 @@ func TestStep_RunsOnce(t *testing.T) {
 func TestWait_ReleasesTheWorker(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "approval", func(ctx context.Context, run *work.Run, _ any) (string, error) {
-			first, err := work.WaitFor[string](ctx, run, "approve")
+			first, err := work.OnSignal[string](ctx, run, "approve").Await(ctx)
 			if err != nil {
 				return "", err
 			}
-			second, err := work.WaitFor[string](ctx, run, "approve")
+			second, err := work.OnSignal[string](work.Scope(ctx, "second"), run, "approve").Await(ctx)
 			return first + second, err
 		})
 		work.Handle(w, "reminder", func(ctx context.Context, run *work.Run, _ any) (string, error) {
-			for range 2 {
-				if err := work.Sleep(ctx, run, time.Hour); err != nil {
+			for i := range 2 {
+				if _, err := work.Timer(ctx, run, fmt.Sprint(i), time.Hour).Await(ctx); err != nil {
 					return "", err
 				}
 			}
@@ -118,7 +116,7 @@ func TestWait_ReleasesTheWorker(t *testing.T) {
 func TestWait_AtMostOnceJobCannotSuspend(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "once", func(ctx context.Context, run *work.Run, _ any) (any, error) {
-			return nil, work.Sleep(ctx, run, time.Hour)
+			return work.Timer(ctx, run, "sleep", time.Hour).Await(ctx)
 		})
 	}, func(t *testing.T, r work.Registry) {
 		submit(t, r, "once", nil, work.Once())
@@ -164,7 +162,7 @@ func TestDurableCalls_OutsideAJob(t *testing.T) {
 func TestCancel_FinishesIdleJobsAtOnce(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "waits", func(ctx context.Context, run *work.Run, _ any) (any, error) {
-			return work.WaitFor[any](ctx, run, "never")
+			return work.OnSignal[any](ctx, run, "never").Await(ctx)
 		})
 	}, func(t *testing.T, r work.Registry) {
 		submit(t, r, "waits", nil)
