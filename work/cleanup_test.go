@@ -48,7 +48,7 @@ func TestCleanup_RunsAfterCancel(t *testing.T) {
 	}{
 		"undisturbed":   {func(*treeScenario) {}, "book release refund notify"},
 		"second cancel": {func(s *treeScenario) { time.Sleep(10 * time.Second); s.cancel() }, "book release refund notify"},
-		"drain":         {func(s *treeScenario) { s.restart() }, "book release refund notify"},
+		"drain":         {func(s *treeScenario) { s.restart() }, "book release release refund notify"},
 		"lost lease":    {func(s *treeScenario) { s.beforeWrite.Store(&hook{"step:1:release", s.outlastLease}) }, "book release release refund notify"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -124,6 +124,7 @@ func TestForcedCancel_StartsNoStep(t *testing.T) {
 
 func TestCancellation_ReachesParentBeforeChildResults(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
+		s.start(ctx, "keeps the attempt", time.Hour)
 		_, err := work.All(ctx, s.spawn(ctx, task{Name: "queued"}, work.After(time.Hour)))
 		_, canceled := s.run.CancelRequested()
 		s.note(codeOf(err))
@@ -139,7 +140,7 @@ func TestCancellation_ReachesParentBeforeChildResults(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 		s.cancel()
 		s.isCanceled()
-		s.did("interrupted")
+		s.did("keeps the attempt interrupted")
 	})
 }
 
@@ -157,21 +158,14 @@ func TestCleanup_CanAwaitCanceledChildren(t *testing.T) {
 		s.suspends()
 		s.cancel()
 		s.isCanceled()
-		s.did("child interrupted/cancelled")
+		s.did("child cancelled/cancelled")
 	}, work.CleanupTimeout(time.Minute))
 }
 
-func TestCancellation_IgnoredByAStepDoesNotCompleteTheJob(t *testing.T) {
+func TestCancellation_IgnoredByTheHandlerDoesNotCompleteTheJob(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
-		_, err := work.Do(context.WithoutCancel(ctx), s.run, "outer", func(inner context.Context) (any, error) {
-			inner, cancel := context.WithCancel(inner)
-			if ctx.Err() != nil {
-				cancel()
-			}
-			defer cancel()
-			return codeOf(s.listen(inner, "approve")), nil
-		})
-		return nil, errors.Join(err, s.nap(context.WithoutCancel(ctx)))
+		_ = s.listen(ctx, "approve")
+		return nil, s.nap(context.WithoutCancel(ctx))
 	}, func(s *treeScenario) {
 		s.suspends()
 		s.cancel()
@@ -191,12 +185,13 @@ func TestCleanup_SurvivesOrShowsAnError(t *testing.T) {
 		"early snooze":    {early: func(context.Context, script) error { return work.Snooze(time.Second) }, effects: "book release"},
 		"early panic":     {early: func(context.Context, script) error { panic(outage) }, effects: "book release"},
 		"late panic":      {late: func(context.Context, script) error { panic(outage) }, effects: "book release"},
-		"permanent error": {early: func(context.Context, script) error { return work.Fail("gone", nil) }, effects: "book", warning: "incomplete: gone"},
+		"divergence":      {early: func(context.Context, script) error { return work.Fail("gone", nil) }, effects: "book release"},
+		"permanent error": {late: func(context.Context, script) error { return work.Fail("gone", nil) }, effects: "book", warning: "incomplete: gone"},
 		"late error":      {late: func(context.Context, script) error { return outage }, effects: "book", warning: outage.Error()},
-		"reused name":     {late: func(ctx context.Context, s script) error { return s.listen(ctx, "paid") }, effects: "book", warning: "invalid_step"},
+		"reused name":     {late: func(ctx context.Context, s script) error { return s.do(ctx, "book", nil) }, effects: "book", warning: "invalid_step"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			playBoth(t, func(ctx context.Context, s script) (any, error) {
+			play(t, func(ctx context.Context, s script) (any, error) {
 				if c.early != nil && s.deployed.Load() {
 					return nil, c.early(ctx, s)
 				}
@@ -214,7 +209,6 @@ func TestCleanup_SurvivesOrShowsAnError(t *testing.T) {
 				return nil, errors.Join(err, s.do(ctx, "release", nil))
 			}, func(s *scenario) {
 				s.suspends()
-				time.Sleep(time.Minute) // until the suspension is no longer provisional
 				s.deployed.Store(true)
 				s.cancel()
 				time.Sleep(3 * time.Second)

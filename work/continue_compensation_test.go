@@ -12,11 +12,6 @@ import (
 
 var fromEnd = registry.Continuation{From: "work.end"}
 
-// runVersionedShop is runShop for an order whose handler has a version.
-func runVersionedShop(t *testing.T, order shopHandler, story func(s *shop), opts ...work.Option) {
-	runShopWith(t, []work.HandlerOption{work.HandlerVersion(1)}, order, story, opts...)
-}
-
 func TestContinueFromEnd_DoesNotResumeAChildThatFollowedTheCause(t *testing.T) {
 	order := func(opts ...work.Option) shopHandler {
 		return func(ctx context.Context, s *shop, run *work.Run) error {
@@ -41,7 +36,7 @@ func TestContinueFromEnd_DoesNotResumeAChildThatFollowedTheCause(t *testing.T) {
 	t.Run("a compensation", func(t *testing.T) { runShop(t, order(work.Compensating()), discardsIt) })
 	t.Run("a fallback", func(t *testing.T) { runShop(t, order(), discardsIt) })
 	t.Run("an operator has continued it", func(t *testing.T) {
-		runVersionedShop(t, order(), func(s *shop) {
+		runShop(t, order(), func(s *shop) {
 			s.suffersOutage(registry.StateFailed)
 			s.continues("card later", registry.Continuation{Force: true}, 0)
 			s.continues("order", fromEnd, 1)
@@ -50,7 +45,7 @@ func TestContinueFromEnd_DoesNotResumeAChildThatFollowedTheCause(t *testing.T) {
 }
 
 func TestContinueFromEnd_DoesNotResumeTheCleanupOfACanceledJob(t *testing.T) {
-	runVersionedShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		err := s.all(ctx, run, "slow")
 		if _, canceled := run.CancelRequested(); canceled {
 			return s.all(context.WithoutCancel(ctx), run, "slow refund")
@@ -68,6 +63,7 @@ func TestContinue_RejectsAnUndoAfterTheJobsOwnError(t *testing.T) {
 		_ = s.step(ctx, run, "charge", nil)
 		_ = s.step(ctx, run, "stock", nil)
 		_ = s.step(context.WithoutCancel(ctx), run, "refund", nil)
+		_ = s.step(ctx, run, "notify", nil)
 		return s.outage()
 	}, func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
@@ -87,7 +83,7 @@ func TestContinue_FollowsACleanupOnThePathOfSuccess(t *testing.T) {
 }
 
 func TestContinueFromEnd_ResumesTheChildrenOfAMap(t *testing.T) {
-	runVersionedShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.Map(ctx, run, "m", []string{"card a", "card b"}, 1, func(ctx context.Context, name string) (bool, error) {
 			return s.spawn(ctx, run, name).Await(ctx)
 		})
@@ -117,21 +113,32 @@ func TestContinueFrom_ChildThatMayHaveBeenUndone(t *testing.T) {
 		return s.step(ctx, run, "configure", s.outage())
 	}
 	fromChild := registry.Continuation{From: "vm", Force: true}
-	for _, state := range []registry.ProcessState{registry.StateFailed, registry.StateCancelled} {
-		t.Run(state.String(), func(t *testing.T) {
-			runShop(t, order, func(s *shop) {
-				s.handle("vm", vm)
-				if state == registry.StateCancelled {
-					s.cancelOrder()
-				}
-				s.suffersOutage(state)
-				s.rejects("order", registry.Continuation{From: "vm"}, `has called "destroy"`)
-				s.rejects("order", fromChild, "may have been undone")
-				s.rejects("vm", registry.Continuation{}, "has proceeded without it")
-				s.continues("vm", registry.Continuation{From: "create", Force: true}, 0)
-				s.continues("order", fromChild, 0)
-				s.completesWith("create", "destroy", "create", "configure")
-			}, work.CleanupTimeout(time.Minute))
-		})
-	}
+	t.Run("failed", func(t *testing.T) {
+		runShop(t, order, func(s *shop) {
+			s.handle("vm", vm)
+			s.suffersOutage(registry.StateFailed)
+			s.rejects("order", registry.Continuation{From: "vm"}, `has called "destroy"`)
+			s.rejects("order", fromChild, "may have been undone")
+			s.rejects("vm", registry.Continuation{}, "has proceeded without it")
+			s.continues("vm", registry.Continuation{From: "create", Force: true}, 0)
+			s.continues("order", fromChild, 0)
+			s.completesWith("create", "destroy", "create", "configure")
+		}, work.CleanupTimeout(time.Minute))
+	})
+	// The order has no outcome of a canceled child, so the cut replaces that child, with all its results.
+	t.Run("canceled", func(t *testing.T) {
+		runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+			_ = s.step(ctx, run, "charge", nil)
+			return order(ctx, s, run)
+		}, func(s *shop) {
+			s.handle("vm", vm)
+			s.cancelOrder()
+			s.suffersOutage(registry.StateCancelled)
+			s.rejects("order", registry.Continuation{}, `has called "destroy"`)
+			s.rejects("order", registry.Continuation{From: "vm"}, `"destroy" after a failure`)
+			s.rejects("vm", registry.Continuation{}, "has proceeded without it")
+			s.continues("order", fromChild, 0)
+			s.completesWith("charge", "create", "destroy", "create", "configure")
+		}, work.CleanupTimeout(time.Minute))
+	})
 }

@@ -103,7 +103,9 @@ func TestContinue_LeavesASpawnedChildThatWasReplacedByAFallback(t *testing.T) {
 func TestContinue_ChildWithAHandledFailureStaysFailed(t *testing.T) {
 	for last, state := range map[string]registry.ProcessState{"slow": registry.StateRunning, "card shipping": registry.StateFailed} {
 		runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
-			shipping, card := s.spawn(ctx, run, last), s.spawn(ctx, run, "late")
+			payment, abandon := context.WithCancel(ctx)
+			defer abandon()
+			shipping, card := s.spawn(ctx, run, last), s.spawn(payment, run, "late")
 			if _, err := work.Timer(ctx, run, "patience", 2*time.Minute).Await(ctx); err != nil {
 				return err
 			}
@@ -232,13 +234,13 @@ func TestContinue_AfterACleanupNeedsFrom(t *testing.T) {
 		s.runFor(time.Second)
 		s.rejects("slow", registry.Continuation{}, "is being canceled")
 		s.suffersOutage(registry.StateCancelled)
-		s.rejects("order", registry.Continuation{}, `has called "refund"`)
+		s.rejects("order", registry.Continuation{}, `"refund", "slow refund" after a failure or in a cleanup`)
 		s.continues("order", registry.Continuation{From: "charge"}, 0)
 		s.completesWith("charge", "refund", "charge", "slow")
 	}, work.CleanupTimeout(time.Minute))
 }
 
-func TestContinue_SkipsChildrenOfAnInterruptedWait(t *testing.T) {
+func TestContinueFromEnd_ResumesTheChildrenOfAnInterruptedWait(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.All(ctx, s.spawn(ctx, run, "slow"))
 		if _, canceled := run.CancelRequested(); canceled {
@@ -249,7 +251,8 @@ func TestContinue_SkipsChildrenOfAnInterruptedWait(t *testing.T) {
 		s.cancelOrder()
 		s.suffersOutage(registry.StateCancelled)
 		s.rejects("order", registry.Continuation{}, `has called "notify"`)
-		s.continues("order", registry.Continuation{From: "work.end"}, 0)
+		s.continues("order", fromEnd, 1)
+		s.completesWith("slow")
 	}, work.CleanupTimeout(time.Minute))
 }
 

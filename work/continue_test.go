@@ -60,7 +60,7 @@ func (o *outage) provider() error {
 }
 
 func (o *outage) step(ctx context.Context, run *work.Run, name string) error {
-	_, err := work.Step(ctx, run, name, func(context.Context) (map[string]int, error) {
+	_, err := work.Do(ctx, run, name, func(context.Context) (map[string]int, error) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.effects = append(o.effects, run.ID()+":"+name)
@@ -130,7 +130,7 @@ func TestContinue_OldApprovalDoesNotApproveANewDraft(t *testing.T) {
 	for code, how := range map[string]registry.Continuation{"": {}, registry.FailureTimeout: {From: "draft"}} {
 		runOutage(t, func(ctx context.Context, o *outage, run *work.Run) error {
 			drafted := o.step(ctx, run, "draft")
-			_, err := work.WaitFor[bool](ctx, run, "approve")
+			_, err := work.OnSignal[bool](ctx, run, "approve").Await(ctx)
 			return errors.Join(drafted, err, o.provider())
 		}, func(o *outage) {
 			time.Sleep(time.Second)
@@ -179,10 +179,10 @@ func TestContinue_ChildStaysFailedAfterAFallback(t *testing.T) {
 }
 
 func TestContinue_ReopensAnUnansweredQuestion(t *testing.T) {
-	for code, timeout := range map[string]time.Duration{work.FailureHandler: 0, registry.FailureTimeout: 30 * time.Second} {
+	for code, timeout := range map[string]time.Duration{work.FailureNoAnswer: 0, registry.FailureTimeout: 30 * time.Second} {
 		var first atomic.Uint64
 		runOutage(t, func(ctx context.Context, _ *outage, run *work.Run) error {
-			_, err := work.Ask[bool](ctx, run, "ok?", time.Minute, func(_ context.Context, number uint64) error { first.CompareAndSwap(0, number); return nil })
+			_, err := work.Question[bool](ctx, run, "ok?", time.Minute, func(_ context.Context, number uint64) error { first.CompareAndSwap(0, number); return nil }).Await(ctx)
 			return err
 		}, func(o *outage) {
 			o.ends(code)
@@ -200,10 +200,10 @@ func TestContinue_ReopensAnUnansweredQuestion(t *testing.T) {
 func TestContinue_ReportsMismatchedStepsOnce(t *testing.T) {
 	runOutage(t, func(ctx context.Context, o *outage, run *work.Run) error {
 		if !o.back.Load() {
-			return errors.Join(o.step(ctx, run, "removed"), o.step(ctx, run, "slimmer"), o.step(ctx, run, "retyped"), o.provider())
+			return errors.Join(o.step(ctx, run, "slimmer"), o.step(ctx, run, "retyped"), o.provider())
 		}
-		_, slimmer := work.Step(ctx, run, "slimmer", func(context.Context) (none struct{}, err error) { return none, nil })
-		_, retyped := work.Step(ctx, run, "retyped", func(context.Context) (string, error) { return "", nil })
+		_, slimmer := work.Do(ctx, run, "slimmer", func(context.Context) (none struct{}, err error) { return none, nil })
+		_, retyped := work.Do(ctx, run, "retyped", func(context.Context) (string, error) { return "", nil })
 		return errors.Join(slimmer, retyped)
 	}, func(o *outage) {
 		o.ends("down")
@@ -213,7 +213,7 @@ func TestContinue_ReportsMismatchedStepsOnce(t *testing.T) {
 		o.ends("")
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		for _, told := range []string{"steps=[removed]", "steps=[slimmer]", "retyped"} {
+		for _, told := range []string{"slimmer", "retyped"} {
 			if strings.Count(o.warnings.String(), told) != 1 {
 				o.Errorf("the log does not have %s once:\n%s", told, o.warnings.String())
 			}

@@ -22,27 +22,24 @@ func (s *scenario) isRejected(advice ...string) {
 	}
 }
 
-func TestContinue_RerunsTheInnermostCause(t *testing.T) {
+func TestContinue_RerunsTheCauseAndTheStepThatItInterrupted(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.do(ctx, "card", errDeclined) != nil {
 			_ = s.do(ctx, "wallet", nil)
 		}
-		return work.Do(ctx, s.run, "deliver", func(ctx context.Context) (any, error) {
-			return nil, group(ctx,
-				func(ctx context.Context) error {
-					time.Sleep(time.Millisecond)
-					return errors.Join(s.do(ctx, "pack", nil), s.do(ctx, "ship", s.down()))
-				},
-				func(ctx context.Context) error {
-					_, err := work.Do(ctx, s.run, "invoice", s.slow("invoice", time.Second))
-					return err
-				})
+		ctx, cancel := context.WithCancel(work.Scope(ctx, "deliver"))
+		defer cancel()
+		invoice := s.start(ctx, "invoice", time.Second)
+		shipping := work.Go(ctx, s.run, func(ctx context.Context) (any, error) {
+			return nil, errors.Join(s.take(ctx, "pack", time.Millisecond), s.do(ctx, "ship", s.down()))
 		})
+		_, err := work.All(ctx, invoice, shipping)
+		return nil, err
 	}, func(s *scenario) {
 		s.fails("down", `"deliver/ship"`)
 		check(s.T, s.resume(registry.Continuation{}))
 		s.completes("<nil>")
-		s.did("card wallet invoice pack ship invoice ship")
+		s.didInAnyOrder("card invoice invoice pack ship ship wallet")
 	})
 }
 
@@ -63,7 +60,7 @@ func TestContinue_AfterARefundNeedsFrom(t *testing.T) {
 			play(t, func(ctx context.Context, s script) (any, error) {
 				err := errors.Join(s.do(ctx, "charge", nil), s.do(ctx, "ship it", s.down()))
 				if err != nil {
-					ctx, cancel := context.WithTimeout(ctx, time.Second)
+					ctx, cancel := work.WithTimeout(ctx, s.run, "limit", time.Second)
 					defer cancel()
 					_, _ = work.Do(ctx, s.run, "refund", s.slow("refund", refundTakes))
 				}
@@ -116,11 +113,9 @@ func TestContinue_RerunsTheItemsOfAMapThatAllFailed(t *testing.T) {
 		})
 		return nil, err
 	}
-	inAStep := func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (any, error) { return items(ctx, s) })
-	}
-	for _, handler := range []scenarioHandler{items, inAStep} {
-		playStrict(t, handler, func(s *scenario) {
+	inAScope := func(ctx context.Context, s script) (any, error) { return items(work.Scope(ctx, "outer"), s) }
+	for _, handler := range []scenarioHandler{items, inAScope} {
+		play(t, handler, func(s *scenario) {
 			s.fails("down", "")
 			check(s.T, s.resume(registry.Continuation{}))
 			s.completes("<nil>")
@@ -131,7 +126,7 @@ func TestContinue_RerunsTheItemsOfAMapThatAllFailed(t *testing.T) {
 
 func TestContinue_RerunsMoreInnerMapsThanAFailureCanList(t *testing.T) {
 	longName := strings.Repeat("n", 200)
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Map(ctx, s.run, longName, make([]int, 400), 1, func(ctx context.Context, _ int) (any, error) {
 			return work.Map(ctx, s.run, longName, []string{"a"}, 1, func(ctx context.Context, item string) (any, error) {
 				return nil, s.do(ctx, item, s.down())
@@ -152,7 +147,7 @@ func TestContinue_WithoutAKnownCauseNeedsFrom(t *testing.T) {
 		return nil, s.down()
 	}, func(s *scenario) {
 		s.fails("down", "")
-		s.isRejected("--from card", "--force, which keeps every result")
+		s.isRejected(`called "wallet"`, `--rerun for each caught failure that should run again: "card"`)
 		bulks := s.r.(registry.Bulks)
 		bulk, err := bulks.StartBulk(s.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Code: "down"}})
 		check(s.T, err)
@@ -169,15 +164,14 @@ func TestContinue_WithoutAKnownCauseNeedsFrom(t *testing.T) {
 func TestIdempotencyKey_ChangesOnlyWhenItsStepIsDiscarded(t *testing.T) {
 	var keys []string
 	play(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "order", func(ctx context.Context) (any, error) {
-			_ = s.do(ctx, "reserve", nil)
-			return work.Do(ctx, s.run, "charge", func(ctx context.Context) (any, error) {
-				if keys = append(keys, work.IdempotencyKey(ctx)); work.IdempotencyKey(work.Scope(ctx, "fee")) == keys[len(keys)-1] {
-					s.note("one key for two requests")
-				}
-				return nil, work.Retry(time.Minute, nil)
-			}, work.StepAttempts(2))
-		})
+		ctx = work.Scope(ctx, "order")
+		_ = s.do(ctx, "reserve", nil)
+		return work.Do(ctx, s.run, "charge", func(ctx context.Context) (any, error) {
+			if keys = append(keys, work.IdempotencyKey(ctx)); work.IdempotencyKey(work.Scope(ctx, "fee")) == keys[len(keys)-1] {
+				s.note("one key for two requests")
+			}
+			return nil, work.Retry(time.Minute, nil)
+		}, work.StepAttempts(2))
 	}, func(s *scenario) {
 		same := make([]registry.Continuation, registry.MaxPastLives+1, 20)
 		for _, how := range append(same, registry.Continuation{From: "work.end"}, registry.Continuation{From: "order"}, registry.Continuation{}, registry.Continuation{Restart: true}) {
@@ -228,5 +222,59 @@ func TestContinue_AfterAnUnrecordedRefundNeedsFrom(t *testing.T) {
 		s.fails("", "cancelled")
 		s.isRejected("--from ship")
 		s.did("charge ship refund")
+	})
+}
+
+func TestContinue_AfterARefundThatWasCutOffNeedsFrom(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		err := errors.Join(s.do(ctx, "charge", nil), s.do(ctx, "ship", s.down()))
+		if err != nil {
+			_ = s.take(ctx, "refund", time.Hour)
+		}
+		return nil, err
+	}, func(s *scenario) {
+		s.fails(registry.FailureTimeout, "")
+		s.isRejected("--from ship")
+		check(s.T, s.resume(registry.Continuation{From: "charge"}))
+		s.completes("<nil>")
+		s.did("charge ship refund charge ship")
+	}, work.Timeout(time.Minute))
+}
+
+func TestContinue_AfterAFallbackInTheHandlersOwnCodeNeedsFrom(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.do(ctx, "card", errDeclined) != nil {
+			s.note("wallet")
+		}
+		return nil, s.down()
+	}, func(s *scenario) {
+		s.fails("down", "")
+		s.isRejected("--from card")
+	})
+}
+
+func TestContinue_ResumesAStepThatACancellationHasInterrupted(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return nil, errors.Join(s.do(ctx, "charge", nil), s.take(ctx, "ship", time.Minute))
+	}, func(s *scenario) {
+		time.Sleep(time.Second)
+		s.cancel()
+		s.isCanceled()
+		check(s.T, s.resume(registry.Continuation{}))
+		s.completes("<nil>")
+		s.did("charge ship ship")
+	})
+}
+
+func TestContinue_FinishesTheFailedUndoOfAPlainJob(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		err := errors.Join(s.do(ctx, "charge", nil), s.do(ctx, "ship", errDeclined))
+		return nil, errors.Join(err, s.do(context.WithoutCancel(ctx), "refund", s.down()))
+	}, func(s *scenario) {
+		s.fails("declined", "503")
+		s.isRejected("--rerun refund")
+		check(s.T, s.resume(registry.Continuation{Rerun: &registry.Rerun{Names: []string{"refund"}}}))
+		s.fails("declined", "ship")
+		s.did("charge ship refund refund")
 	})
 }

@@ -3,7 +3,6 @@ package work_test
 import (
 	"context"
 	"errors"
-	"slices"
 	"testing"
 	"time"
 
@@ -12,7 +11,7 @@ import (
 )
 
 func TestTimeout_NoStepBeginsAfterIt(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, errors.Join(s.take(ctx, "slow", 2*time.Second), s.do(ctx, "late", nil))
 	}, func(s *scenario) {
 		s.signal("stop", true)
@@ -29,7 +28,7 @@ func TestCancel_WarnsOfAStepOutsideACleanup(t *testing.T) {
 		"WithoutCancel":    context.WithoutCancel,
 	} {
 		t.Run(name, func(t *testing.T) {
-			playBoth(t, func(ctx context.Context, s script) (any, error) {
+			play(t, func(ctx context.Context, s script) (any, error) {
 				err := s.take(ctx, "provision", time.Hour)
 				return nil, errors.Join(err, s.do(cleanupContext(ctx), "teardown", nil))
 			}, func(s *scenario) {
@@ -39,28 +38,15 @@ func TestCancel_WarnsOfAStepOutsideACleanup(t *testing.T) {
 				if warnings := s.record().Runs.Warnings; len(warnings) != map[string]int{"canceled context": 1}[name] {
 					s.Errorf("the warnings are %q", warnings)
 				} else if len(warnings) > 0 {
-					s.warns(`step "teardown" did not start`)
+					s.warns("step 'teardown' did not start")
 				}
 			})
 		})
 	}
 }
 
-func TestStrict_NamesTheCausesOfACallOutOfOrder(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
-		names := []string{"a", "b"}
-		if s.replaying() { // as a loop over a map may
-			slices.Reverse(names)
-		}
-		return nil, errors.Join(s.do(ctx, names[0], nil), s.do(ctx, names[1], nil), s.nap(ctx))
-	}, func(s *scenario) {
-		s.suspends()
-		s.diverges(`"b" came out of order`, "a loop over a map", "semaphore")
-	})
-}
-
 func TestTimeout_CountsFromTheFirstGeneration(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		if err := s.take(ctx, "turn", 2*time.Second); err != nil {
 			return nil, err
 		}
@@ -75,7 +61,7 @@ func TestTimeout_CountsFromTheFirstGeneration(t *testing.T) {
 }
 
 func TestCancel_DoesNotWarnOfTheItemsOfAMap(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Map(ctx, s.run, "items", []int{1, 2, 3}, 1, func(ctx context.Context, _ int) (any, error) {
 			return nil, s.take(ctx, "item", time.Hour)
 		})

@@ -16,13 +16,12 @@ import (
 type opKind string
 
 const (
-	opStep     opKind = "step"     // runs body inside a step
+	opStep     opKind = "step"     // runs body in a scope, and then a step
 	opTimer    opKind = "timer"    // starts a timer, runs body, and awaits the timer
 	opSignal   opKind = "signal"   // likewise for a signal
 	opQuestion opKind = "question" // likewise for a question
-	opVersion  opKind = "version"  // runs body if the version is not 0
 	opLoop     opKind = "loop"     // runs body count times
-	opParallel opKind = "parallel" // runs each branch in a goroutine
+	opParallel opKind = "parallel" // runs each branch with work.Go
 	opDelay    opKind = "delay"    // takes time outside any step
 	opSpawn    opKind = "spawn"    // starts a child, runs body, and awaits the child
 	opGroup    opKind = "group"    // starts members, runs body, and waits for the group
@@ -49,23 +48,17 @@ const (
 	// Children, and steps of Do after their count of failures.
 	modeSucceeds opMode = "succeeds"
 	modeFails    opMode = "fails"
-	// Deprecated steps. In the flaky modes the failures are counted across replays, so a call that
-	// failed may succeed when it runs again.
-	modeRetried      opMode = "retried"
-	modeSkipped      opMode = "skipped"
-	modeFlakyRetried opMode = "flaky-retried"
-	modeFlakySkipped opMode = "flaky-skipped"
 )
 
 // statement is one operation of a generated handler.
 type statement struct {
 	kind opKind
 	mode opMode
-	// name is unique in its scope. shared is the name of a signal or of a deprecated step.
+	// name is unique in its scope. shared is the name of a signal.
 	name, shared string
 	// count is the number of a loop's iterations, or of a step's failures.
 	count, attempts int
-	// early makes a step fail before its body instead of after it, and leaves a child unawaited.
+	// early leaves a child unawaited.
 	early, detached bool
 	took, backoff   time.Duration
 	body, members   []statement
@@ -76,8 +69,7 @@ type statement struct {
 }
 
 type program struct {
-	ops        []statement
-	deprecated bool
+	ops []statement
 	// trees adds children and groups. With spareSlot, short waits stay in the worker.
 	trees, spareSlot bool
 	// signals has an upper bound on the waits for each signal. One of each arrives every signalGap.
@@ -120,15 +112,13 @@ type site struct {
 	repeats int
 	// names counts the names of the scope. Each scope starts anew, so that names recur.
 	names *int
-	// lane names the signal of the goroutine. Goroutines that shared one would race for its values.
+	// lane names the signal of the branch. Branches that shared one would race for its values.
 	lane int
-	// enclosing has the names of the deprecated steps around the block.
-	enclosing string
 }
 
 func oneOf[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
 
-// generateProgram fills in a program of which only deprecated and trees are set.
+// generateProgram fills in a program of which only trees is set.
 func generateProgram(seed uint64, p program) *program {
 	p.signals, p.spareSlot = map[string]int{}, p.trees && seed%2 == 0
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), program: &p}
@@ -147,11 +137,7 @@ func (g *generator) block(at site, least int) (ops []statement) {
 		*at.names++
 		g.budget -= at.repeats
 		op := statement{name: fmt.Sprint("n", *at.names)}
-		if g.deprecated {
-			g.fillDeprecated(&op, at)
-		} else {
-			g.fill(&op, at)
-		}
+		g.fill(&op, at)
 		if op.kind == opSignal {
 			op.shared = fmt.Sprint("signal", at.lane)
 			g.signals[op.shared] += at.repeats
@@ -162,7 +148,7 @@ func (g *generator) block(at site, least int) (ops []statement) {
 }
 
 func (g *generator) fill(op *statement, at site) {
-	op.kind = oneOf(g, opStep, opStep, opStep, opStep, opStep, opTimer, opSignal, opSignal, opQuestion, opVersion, opDelay, opLoop, opParallel, opParallel)
+	op.kind = oneOf(g, opStep, opStep, opStep, opStep, opStep, opTimer, opSignal, opSignal, opQuestion, opDelay, opLoop, opParallel, opParallel)
 	if g.budget <= 0 && (op.kind == opLoop || op.kind == opParallel) {
 		op.kind = opStep
 	}
@@ -173,7 +159,7 @@ func (g *generator) fill(op *statement, at site) {
 	inner, mayFail := at, false
 	switch op.kind {
 	case opStep:
-		op.mode, op.early = oneOf(g, modeSucceeds, modeSucceeds, modeSucceeds, modeFails), g.IntN(3) == 0
+		op.mode = oneOf(g, modeSucceeds, modeSucceeds, modeSucceeds, modeFails)
 		op.count = oneOf(g, 0, 0, 0, 1, 2, 3)
 		op.attempts = oneOf(g, 0, op.count+1, op.count+1, max(1, op.count))
 		op.backoff = oneOf(g, time.Millisecond, 400*time.Millisecond, 3*time.Second, 6*time.Second)
@@ -209,34 +195,6 @@ func (g *generator) fill(op *statement, at site) {
 	}
 }
 
-func (g *generator) fillDeprecated(op *statement, at site) {
-	op.kind = oneOf(g, opStep, opStep, opStep, opStep, opStep, opTimer, opSignal, opLoop)
-	if g.budget <= 0 && op.kind == opLoop {
-		op.kind = opStep
-	}
-	switch op.kind {
-	case opTimer:
-		op.took = oneOf(g, 0, 30*time.Millisecond, time.Second)
-	case opLoop:
-		op.mode, op.count = modeScoped, 2+g.IntN(2)
-		at.repeats *= op.count
-		op.body = g.block(at, 1)
-	case opStep:
-		// A step inside one of the same name overlaps with it, which fails the job by design.
-		for op.shared = oneOf(g, "a", "a", "b", "c"); strings.Contains(at.enclosing, op.shared); {
-			op.shared += "'"
-		}
-		at.enclosing += op.shared
-		op.mode, op.early = oneOf(g, modeRetried, modeRetried, modeRetried, modeSkipped, modeFlakyRetried, modeFlakySkipped), g.IntN(3) == 0
-		op.count = oneOf(g, 0, 0, 1, 2)
-		// A flaky step has no body, because its replays would make other inner calls than it recorded.
-		if (op.mode == modeRetried || op.mode == modeSkipped) && g.IntN(2) == 0 {
-			at.repeats *= op.count + 1
-			op.body = g.block(at, 0)
-		}
-	}
-}
-
 // position is where a block runs: the path of its scope, and the suffix of the loops that have none.
 type position struct{ scope, suffix string }
 
@@ -244,6 +202,9 @@ func (p position) nameOf(op *statement) string { return op.name + p.suffix }
 func (p position) pathOf(op *statement) string { return p.scope + p.nameOf(op) }
 
 func within(path string) position { return position{scope: path + "/"} }
+
+// bodyScope follows the name of a step in the scope of its body.
+const bodyScope = " body"
 
 // iteration returns the position of a loop's body, and the name of its scope if it has one.
 func (p position) iteration(op *statement, i int) (position, string) {
@@ -254,7 +215,7 @@ func (p position) iteration(op *statement, i int) (position, string) {
 	return within(p.scope + name), name
 }
 
-// endPoint is the point after the last operation of a step or handler.
+// endPoint is the point after the last operation of a handler, or of the body of a step.
 func (p position) endPoint() string { return p.scope + "end" }
 
 // modelError is the interpreter's step error.
@@ -272,7 +233,6 @@ func (e *modelError) first() string {
 
 // interpreter runs a program in order, without a journal.
 type interpreter struct {
-	deprecated bool
 	*choices
 
 	result string
@@ -287,13 +247,13 @@ type interpreter struct {
 
 // choices is what a job got where timing decides.
 type choices struct {
-	versions, winners map[string]int
+	winners map[string]int
 	// failures has the errors with which each All ended.
 	failures map[string][]string
 }
 
 func interpret(p *program, c *choices) *interpreter {
-	m := &interpreter{deprecated: p.deprecated, choices: c, verdicts: map[string]int{}, taken: map[string]int{}, children: map[string]*statement{}}
+	m := &interpreter{choices: c, verdicts: map[string]int{}, taken: map[string]int{}, children: map[string]*statement{}}
 	var err *modelError
 	if m.result, err = m.function(position{}, p.ops); err != nil {
 		m.result = fmt.Sprintf("job failed: %s: %s", err.code, err)
@@ -329,18 +289,11 @@ func (m *interpreter) statement(at position, op *statement) (trace string, err *
 	path := at.pathOf(op)
 	switch op.kind {
 	case opStep:
-		if m.deprecated {
-			return m.deprecatedStep(path, op), nil
-		}
 		return m.step(path, op)
 	case opGroup:
 		return m.group(at, op)
 	case opSpawn:
 		m.children[path] = op
-	case opVersion:
-		if m.versions[path] == 0 {
-			return "old", nil
-		}
 	case opLoop:
 		for i := 0; i < op.count && err == nil; i++ {
 			var value string
@@ -381,16 +334,10 @@ func (m *interpreter) await(path string, op *statement) (trace string, err *mode
 }
 
 func (m *interpreter) step(path string, op *statement) (trace string, err *modelError) {
-	exhausted := op.attempts > 0 && op.attempts <= op.count
-	if !op.early || !exhausted && op.mode == modeSucceeds {
-		if trace, err = m.function(within(path), op.body); err != nil {
-			if op.early {
-				m.verdicts[path] = op.count
-			}
-			return "", &modelError{step: path, code: err.code, message: err.String()}
-		}
+	if trace, err = m.function(within(path+bodyScope), op.body); err != nil {
+		return "", err
 	}
-	if exhausted {
+	if op.attempts > 0 && op.attempts <= op.count {
 		m.verdicts[path] = op.attempts
 		return "", &modelError{step: path, code: "busy", message: fmt.Sprint("try ", op.attempts)}
 	}
@@ -399,25 +346,4 @@ func (m *interpreter) step(path string, op *statement) (trace string, err *model
 		return "", &modelError{step: path, code: "declined", message: path}
 	}
 	return path + "=" + trace, nil
-}
-
-func (m *interpreter) deprecatedStep(path string, op *statement) string {
-	switch op.mode {
-	case modeFlakySkipped:
-		return ""
-	case modeFlakyRetried:
-		return path + "="
-	}
-	for try := 0; ; try++ {
-		call, trace := fmt.Sprint(path, "@", try), ""
-		fails := op.mode == modeSkipped || try < op.count
-		if !fails || !op.early {
-			trace, _ = m.function(within(call), op.body) // these programs handle every error
-		}
-		if !fails {
-			return call + "=" + trace
-		} else if op.mode == modeSkipped {
-			return "skipped"
-		}
-	}
 }

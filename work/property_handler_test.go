@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/work"
@@ -18,6 +17,8 @@ import (
 type execution struct {
 	*mortal
 	run *work.Run
+	// inBranch rules out a snooze, since a branch has to take the same path in every run.
+	inBranch bool
 }
 
 func (x execution) function(ctx context.Context, at position, ops []statement) (string, error) {
@@ -31,15 +32,13 @@ func (x execution) function(ctx context.Context, at position, ops []statement) (
 // point suspends the job if the fault says so.
 func (x execution) point(ctx context.Context, point, name string) (err error) {
 	switch e := x.e; {
-	case e.snoozeAt == point:
+	case e.snoozeAt == point && !x.inBranch:
 		_ = x.ifAlive(func() {
 			if !e.snoozed {
-				e.snoozed, err = true, work.Snooze(6*time.Second) // too long for a step to wait in place
+				e.snoozed, err = true, work.Snooze(6*time.Second)
 			}
 		})
 	case e.timerAt != point && e.timerAt != everyPoint:
-	case e.deprecated:
-		err = work.Sleep(ctx, x.run, 2*time.Second)
 	default:
 		_, err = work.Timer(ctx, x.run, "before "+name, 2*time.Second).Await(ctx)
 	}
@@ -66,27 +65,25 @@ func (x execution) block(ctx context.Context, at position, ops []statement) (tra
 
 func (x execution) statement(ctx context.Context, at position, op *statement) (trace string, err error) {
 	name, path := at.nameOf(op), at.pathOf(op)
-	switch {
-	case op.kind == opLoop:
+	switch op.kind {
+	case opLoop:
 		return x.loop(ctx, at, op)
-	case x.e.deprecated:
-		return x.deprecatedCall(ctx, path, op)
-	case op.kind == opStep:
-		return work.Do(ctx, x.run, name, func(ctx context.Context) (string, error) { return x.step(ctx, path, op) },
+	case opStep:
+		if trace, err = x.function(work.Scope(ctx, name+bodyScope), within(path+bodyScope), op.body); err != nil {
+			return "", err
+		}
+		return work.Do(ctx, x.run, name, func(ctx context.Context) (string, error) { return path + "=" + trace, x.step(ctx, path, op) },
 			work.StepAttempts(uint64(op.attempts)), work.StepBackoff(op.backoff, op.backoff))
-	case op.kind == opParallel:
+	case opParallel:
 		return x.parallel(ctx, at, op)
-	case op.kind == opGroup:
+	case opGroup:
 		return x.group(ctx, at, op)
-	case op.kind == opDelay:
+	case opDelay:
 		sleepUnlessDone(x.ctx, op.took)
 		return "", nil
-	case op.kind == opVersion:
-		if version, err := x.version(ctx, name, path); err != nil || version == 0 {
-			return "old", err
-		}
-		return x.block(ctx, at, op.body)
 	}
+	ctx, abandon := context.WithCancel(ctx)
+	defer abandon() // or the job would fail for a child that it has not awaited
 	_, await := x.startWait(ctx, name, path, op)
 	if trace, err = x.block(ctx, at, op.body); err != nil || op.kind == opSpawn && op.early {
 		return trace, err
@@ -99,7 +96,7 @@ func (x execution) loop(ctx context.Context, at position, op *statement) (trace 
 	for i := range op.count {
 		ctx := ctx
 		inner, scope := at.iteration(op, i)
-		if scope != "" && !x.e.deprecated {
+		if scope != "" {
 			ctx = work.Scope(ctx, scope)
 		}
 		value, err := x.block(ctx, inner, op.body)
@@ -113,32 +110,21 @@ func (x execution) loop(ctx context.Context, at position, op *statement) (trace 
 
 // parallel returns the error of the first branch that failed, unless a branch did not finish.
 func (x execution) parallel(ctx context.Context, at position, op *statement) (string, error) {
-	traces, errs := make([]string, len(op.branches)), make([]error, len(op.branches))
-	var branches sync.WaitGroup
-	for i, branch := range op.branches {
-		branches.Go(func() { traces[i], errs[i] = x.block(ctx, at, branch) })
+	x.inBranch = true
+	var branches []*work.Future[string]
+	for _, branch := range op.branches {
+		branches = append(branches, work.Go(ctx, x.run, func(ctx context.Context) (string, error) { return x.block(ctx, at, branch) }))
 	}
-	branches.Wait()
+	traces, errs := make([]string, len(branches)), make([]error, len(branches))
+	for i, branch := range branches {
+		traces[i], errs[i] = branch.Await(context.WithoutCancel(ctx))
+	}
 	for _, err := range errs {
 		if _, failed := errors.AsType[*work.StepError](err); err != nil && !failed {
 			return "", err
 		}
 	}
 	return strings.Join(traces, ""), cmp.Or(errs...)
-}
-
-func (x execution) version(ctx context.Context, name, path string) (int, error) {
-	version, err := work.Version(ctx, x.run, name, latestVersion)
-	if err != nil {
-		return 0, err
-	}
-	return version, x.ifAlive(func() {
-		x.e.constant("the version of "+path, version)
-		x.e.versions[path] = version
-		if x.run.Attempt() == 1 && version != latestVersion {
-			x.e.problemf("the first attempt got version %d of %s", version, path)
-		}
-	})
 }
 
 func (x execution) startWait(ctx context.Context, name, path string, op *statement) (_ work.Awaitable, await func(context.Context) (string, error)) {
@@ -202,24 +188,22 @@ func (e *experiment) beginStep(ctx context.Context, path string) {
 	if e.recorded[path] {
 		e.problemf("step %s runs again although its outcome is recorded", path)
 	}
-	if !e.deprecated {
-		key := work.IdempotencyKey(ctx)
-		e.constant("the idempotency key of "+path, key)
-		e.constant("the step with the idempotency key "+key, path)
-	}
+	key := work.IdempotencyKey(ctx)
+	e.constant("the idempotency key of "+path, key)
+	e.constant("the step with the idempotency key "+key, path)
 }
 
 // step is the function of a Do. It goes by the stored failures, so that a lost one is repeated.
-func (x execution) step(ctx context.Context, path string, op *statement) (trace string, err error) {
+func (x execution) step(ctx context.Context, path string, op *statement) error {
 	var failures int
 	if err := x.ifAlive(func() { x.e.beginStep(ctx, path); failures = x.e.retries[path] }); err != nil {
-		return "", err
+		return err
 	}
 	if !sleepUnlessDone(ctx, op.took) {
-		if cause := context.Cause(ctx); cause != work.ErrCancelRequested {
+		if cause := context.Cause(ctx); !errors.Is(cause, work.ErrCancelRequested) {
 			_ = x.ifAlive(func() { x.e.problemf("step %s was canceled in flight: %v", path, cause) })
 		}
-		return "", ctx.Err()
+		return ctx.Err()
 	}
 	var verdict error
 	if failures < op.count {
@@ -227,62 +211,5 @@ func (x execution) step(ctx context.Context, path string, op *statement) (trace 
 	} else if op.mode == modeFails {
 		verdict = work.Fail("declined", errors.New(path))
 	}
-	if verdict == nil || !op.early {
-		if trace, err = x.function(ctx, within(path), op.body); err != nil {
-			return "", err
-		}
-	}
-	return path + "=" + trace, cmp.Or(x.ifAlive(func() { x.e.verdicts[path]++ }), verdict)
-}
-
-var errGenerated = errors.New("the generated step failed")
-
-func (x execution) deprecatedCall(ctx context.Context, path string, op *statement) (string, error) {
-	switch op.kind {
-	case opTimer:
-		return "", work.Sleep(ctx, x.run, op.took)
-	case opSignal:
-		return work.WaitFor[string](ctx, x.run, op.shared)
-	}
-	for try := 0; ; try++ {
-		value, err := x.deprecatedStep(ctx, path, op, try)
-		switch failed := errors.Is(err, errGenerated); {
-		case err != nil && !failed:
-			return "", err
-		case op.mode == modeFlakySkipped:
-			return "", nil // it may have succeeded in a replay, and either outcome is correct
-		case !failed:
-			return value, nil
-		case op.mode == modeSkipped:
-			return "skipped", nil
-		}
-	}
-}
-
-func (x execution) deprecatedStep(ctx context.Context, path string, op *statement, try int) (string, error) {
-	call, flaky := path, op.mode == modeFlakyRetried || op.mode == modeFlakySkipped
-	if !flaky {
-		call = fmt.Sprint(path, "@", try)
-	}
-	value, err := work.Step(ctx, x.run, op.shared, func(ctx context.Context) (trace string, err error) {
-		fails := op.mode == modeSkipped || try < op.count
-		err = x.ifAlive(func() {
-			x.e.beginStep(ctx, call)
-			if flaky {
-				x.e.verdicts[call]++
-				fails = x.e.verdicts[call] <= op.count
-			}
-		})
-		if err == nil && !flaky && (!fails || !op.early) {
-			trace, err = x.function(ctx, within(call), op.body)
-		}
-		if err == nil && fails {
-			err = fmt.Errorf("%s: %w", call, errGenerated)
-		}
-		return call + "=" + trace, err
-	})
-	if err == nil && !strings.HasPrefix(value, call+"=") {
-		_ = x.ifAlive(func() { x.e.problemf("call %s got the result %s", call, value) })
-	}
-	return value, err
+	return cmp.Or(x.ifAlive(func() { x.e.verdicts[path]++ }), verdict)
 }

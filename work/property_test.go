@@ -5,7 +5,6 @@ package work_test
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -32,12 +31,9 @@ var (
 	programCount = flag.Uint64("programs", 8, "how many handlers each property test generates")
 )
 
-// A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever
+// A handler that uses steps, waits and branches returns what a plain interpreter computes, wherever
 // the job is suspended or its worker dies.
 func TestProperty_NamedCalls(t *testing.T) { checkPrograms(t, program{}) }
-
-// The same holds for a sequential handler that uses Step, Sleep and WaitFor.
-func TestProperty_DeprecatedCalls(t *testing.T) { checkPrograms(t, program{deprecated: true}) }
 
 // It also holds with children and groups. Each child starts once, and a job that is canceled at any
 // write cleans up and leaves nothing running.
@@ -89,9 +85,8 @@ type fault struct {
 }
 
 const (
-	everyPoint    = "*"
-	programJob    = "program"
-	latestVersion = 2
+	everyPoint = "*"
+	programJob = "program"
 )
 
 // experiment is one run of a program as a job. It is the world outside the workers, and it learns
@@ -148,7 +143,7 @@ func (r observedRegistry) EventsAfter(ctx context.Context, id string, after uint
 func runProgram(t *testing.T, p *program, f fault) *experiment {
 	e := &experiment{
 		program: p, fault: f, recorded: map[string]bool{}, retries: map[string]int{}, verdicts: map[string]int{},
-		choices: choices{map[string]int{}, map[string]int{}, map[string][]string{}}, firstSeen: map[string]string{},
+		choices: choices{map[string]int{}, map[string][]string{}}, firstSeen: map[string]string{},
 		family: family{starts: map[string]int{}},
 	}
 	var result string
@@ -215,9 +210,6 @@ func (e *experiment) compare(result string, runs registry.ProcessRuns) {
 			e.problemf("the job has a warning: %s", warning)
 		}
 	}
-	if e.deprecated {
-		return
-	}
 	paths := maps.Clone(want.verdicts)
 	maps.Copy(paths, e.verdicts)
 	for path := range paths {
@@ -281,7 +273,7 @@ func (e *experiment) runWorkers() {
 		work.Handle(w, programJob, func(ctx context.Context, run *work.Run, _ any) (string, error) {
 			e.goroutines.Add(1)
 			defer e.goroutines.Done()
-			x := execution{m, run}
+			x := execution{mortal: m, run: run}
 			trace, err := x.function(ctx, position{}, e.ops)
 			return trace, cmp.Or(x.cleanUp(ctx, trace, err), err)
 		})
@@ -369,6 +361,16 @@ func (e *experiment) observe(write fsm.Command) {
 		e.goroutines.Go(e.cancel)
 	}
 	fmt.Fprintf(&e.history, "%s write %d: ", time.Now().Format("04:05.000"), e.writes)
+	e.observeCommand(write)
+}
+
+func (e *experiment) observeCommand(write fsm.Command) {
+	if batch, ok := write.Body.(*fsm.Batch); ok {
+		for _, command := range batch.Commands() {
+			e.observeCommand(command)
+		}
+		return
+	}
 	event, ok := write.Body.(*fsm.AppendEvent)
 	if !ok || event.Replay == nil {
 		fmt.Fprintf(&e.history, "%T\n", write.Body)
@@ -382,12 +384,6 @@ func (e *experiment) observe(write fsm.Command) {
 	case journal.KindRetry:
 		if entry.Error != nil {
 			e.retries[entry.Name]++
-		}
-	case journal.KindCounted:
-		var value string
-		if json.Unmarshal(entry.Value, &value) == nil { // otherwise it is a Sleep
-			call, _, _ := strings.Cut(value, "=")
-			e.recorded[call] = true
 		}
 	}
 }

@@ -126,6 +126,8 @@ func (x execution) spawn(ctx context.Context, name, path string, op *statement) 
 }
 
 func (x execution) group(ctx context.Context, at position, op *statement) (trace string, err error) {
+	ctx, abandon := context.WithCancel(ctx)
+	defer abandon()
 	path := at.pathOf(op)
 	var members []work.Awaitable
 	var futures []*work.Future[string]

@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -41,11 +40,11 @@ func renamedStep(ctx context.Context, s script) (any, error) {
 
 // Covers G14.
 func TestStrict_DivergesUntilTheCodeIsRolledBack(t *testing.T) {
-	playStrict(t, renamedStep, func(s *scenario) {
+	play(t, renamedStep, func(s *scenario) {
 		s.suspends()
 		s.deployed.Store(true)
 		entries := len(s.entries())
-		s.diverges(`"pay"`, `"charge"`)
+		s.diverges("'pay'", "'charge'")
 		if now := len(s.entries()); now != entries {
 			s.Errorf("the replay has written %d entries", now-entries)
 		}
@@ -56,7 +55,7 @@ func TestStrict_DivergesUntilTheCodeIsRolledBack(t *testing.T) {
 }
 
 func TestStrict_DivergesWithinAShortAttemptTimeout(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		if err := s.take(ctx, "prepare", 3*time.Second); err != nil {
 			return nil, err
 		}
@@ -64,14 +63,14 @@ func TestStrict_DivergesWithinAShortAttemptTimeout(t *testing.T) {
 	}, func(s *scenario) {
 		s.suspends()
 		s.deployed.Store(true)
-		s.diverges(`"pay"`, `"charge"`)
+		s.diverges("'pay'", "'charge'")
 		s.deployed.Store(false)
 		s.completes("<nil>")
 	}, work.AttemptTimeout(5*time.Second), work.Attempts(2))
 }
 
 func TestStrict_OperatorMakesAJobLenient(t *testing.T) {
-	playStrict(t, renamedStep, func(s *scenario) {
+	play(t, renamedStep, func(s *scenario) {
 		s.suspends()
 		s.deployed.Store(true)
 		s.diverges()
@@ -85,69 +84,24 @@ func TestStrict_OperatorMakesAJobLenient(t *testing.T) {
 func TestStrict_ReturningEarlyDiverges(t *testing.T) {
 	for name, err := range map[string]error{"a result": nil, "a final failure": work.Fail("no", errors.New("no"))} {
 		t.Run(name, func(t *testing.T) {
-			playStrict(t, func(ctx context.Context, s script) (any, error) {
+			play(t, func(ctx context.Context, s script) (any, error) {
 				if s.replaying() {
 					return nil, err
 				}
 				return nil, errors.Join(s.do(ctx, "charge", nil), s.nap(ctx))
-			}, func(s *scenario) { s.diverges("the end of the handler", `"charge"`) })
+			}, func(s *scenario) { s.diverges("no further call", "'charge'") })
 		})
 	}
 }
 
-func TestStrict_TimeoutThatDoesNotFireAgainDiverges(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
-		limit := time.Second
-		if s.replaying() {
-			limit = time.Hour
+func TestStrict_CallsInAnotherOrderDiverge(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		names := []string{"a", "b"}
+		if s.replaying() { // as a loop over a map may
+			slices.Reverse(names)
 		}
-		limited, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
-		_ = s.take(limited, "slow", time.Minute)
-		return nil, s.nap(ctx)
-	}, func(s *scenario) { s.diverges(`a live context for "slow"`) })
-}
-
-func TestStrict_OuterStepMustRepeatItsCalls(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (bool, error) {
-			if s.replaying() {
-				return true, nil
-			}
-			return true, s.nap(ctx)
-		})
-	}, func(s *scenario) { s.diverges(`the end of step "outer"`, `"outer/nap"`) })
-}
-
-func TestStrict_RetriedStepMayMakeOtherCalls(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (bool, error) {
-			if s.note("outer") == 1 {
-				return false, errors.Join(s.do(ctx, "a", nil), errors.New("once more"))
-			}
-			return true, errors.Join(s.do(ctx, "b", nil), s.nap(ctx))
-		})
-	}, func(s *scenario) {
-		s.completes("true")
-		s.did("outer a outer b outer")
-	})
-}
-
-func TestStrict_DeadlineBetweenStepsFiresAgain(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
-		deadline := time.Now().Add(3 * time.Second)
-		_ = s.take(ctx, "reserve", 2*time.Second)
-		time.Sleep(2 * time.Second)
-		next := "confirm"
-		if time.Now().After(deadline) {
-			next = "refund"
-		}
-		return next, errors.Join(s.do(ctx, next, nil), s.nap(ctx))
-	}, func(s *scenario) {
-		s.completes("refund")
-		s.did("reserve refund")
-		s.ran(2, 0)
-	})
+		return nil, errors.Join(s.do(ctx, names[0], nil), s.do(ctx, names[1], nil), s.nap(ctx))
+	}, func(s *scenario) { s.diverges("expected step 'a'", "found step 'b'") })
 }
 
 func TestStrict_NewJobsKnowTheirVersionAfterParallelSteps(t *testing.T) {
@@ -158,22 +112,11 @@ func TestStrict_NewJobsKnowTheirVersionAfterParallelSteps(t *testing.T) {
 		return s.run.HandlerVersion(), errors.Join(err, s.nap(ctx))
 	}, func(s *scenario) {
 		s.completes("1")
-		s.logs("declares no version", 0)
-	})
-}
-
-func TestStrict_WorkerWarnsOnceOfAHandlerWithoutAVersion(t *testing.T) {
-	play(t, func(ctx context.Context, s script) (any, error) {
-		return nil, errors.Join(s.do(ctx, "a", nil), s.nap(ctx), s.do(ctx, "b", nil))
-	}, func(s *scenario) {
-		s.completes("<nil>")
-		s.logs("declares no version", 1)
-		s.logs("step=a", 1)
 	})
 }
 
 func TestCancellation_ReachesAStrictReplayWhereItStopped(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
@@ -200,8 +143,8 @@ func TestCancellation_ReachesAStrictReplayWhereItStopped(t *testing.T) {
 	}, work.CleanupTimeout(time.Hour))
 }
 
-func TestCancellation_CleanupIsNotBlockedByAMissingCall(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+func TestCancellation_CleanupOfADivergedJobRunsAfterARollback(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		_, err := renamedStep(ctx, s)
 		if ctx.Err() != nil && !errors.Is(err, work.ErrWaiting) {
 			return nil, s.do(context.WithoutCancel(ctx), "refund", nil)
@@ -211,56 +154,11 @@ func TestCancellation_CleanupIsNotBlockedByAMissingCall(t *testing.T) {
 		s.suspends()
 		s.deployed.Store(true)
 		s.cancel()
+		s.diverges("'pay'", "'charge'")
+		s.deployed.Store(false)
 		s.isCanceled()
 		s.did("charge refund")
 	}, work.CleanupTimeout(time.Hour))
-}
-
-func TestCancellation_EntersAStepWithRecordedInnerCalls(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		return work.Do(ctx, s.run, "booking", func(ctx context.Context) (any, error) {
-			_ = s.do(ctx, "reserve", nil)
-			err := s.listen(ctx, "paid")
-			if codeOf(err) == work.FailureInterrupted {
-				_ = s.do(context.WithoutCancel(ctx), "release", nil)
-			}
-			return nil, err
-		})
-	}, func(s *scenario) {
-		s.suspends()
-		s.cancel()
-		s.isCanceled()
-		s.did("reserve release")
-	}, work.CleanupTimeout(time.Hour))
-}
-
-func TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		stoppable, stop := context.WithCancel(ctx)
-		defer stop()
-		time.AfterFunc(time.Second, stop)
-		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "go") }, func(context.Context) error {
-			time.Sleep(time.Millisecond)
-			_ = s.take(stoppable, "search", time.Hour)
-			return nil
-		})
-	}, func(s *scenario) {
-		s.suspends()
-		s.signal("go", nil)
-		s.completes("<nil>")
-		s.did("search")
-	})
-}
-
-func TestStrict_TimeoutThatKeepsFiringEndsTheAttempt(t *testing.T) {
-	playStrict(t, timeoutBesideADelay(func(s script) bool { return s.replaying() && !s.deployed.Load() }), func(s *scenario) {
-		time.Sleep(2 * time.Minute)
-		if runs := s.record().Runs; runs.LastFailure == nil || runs.LastFailure.Code != rules.FailureReplayRestarted || runs.Failures != 0 {
-			s.Errorf("the job has %d failures, the last %+v; want restarts that do not count", runs.Failures, runs.LastFailure)
-		}
-		s.deployed.Store(true)
-		s.completes("0")
-	})
 }
 
 // spawnSlowChild starts a job of the same kind, in which runAsChild takes a while.
@@ -281,14 +179,14 @@ func TestCancellation_InterruptedWaitForAChildCanBeRepeated(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			playBoth(t, func(ctx context.Context, s script) (any, error) {
+			play(t, func(ctx context.Context, s script) (any, error) {
 				if s.run.ID() != "job" {
 					return s.runAsChild(ctx)
 				}
 				child := s.spawnSlowChild(ctx)
 				var codes []string
-				for range 2 {
-					limited, cancel := context.WithTimeout(ctx, time.Millisecond)
+				for i := range 2 {
+					limited, cancel := work.WithTimeout(ctx, s.run, fmt.Sprint("limit ", i), time.Millisecond)
 					_, err := child.Await(limited)
 					codes = append(codes, codeOf(err))
 					cancel()
@@ -318,9 +216,9 @@ func TestCancellation_SparesACompensatingChild(t *testing.T) {
 }
 
 func TestCancellation_IsNotWithheldBeyondTheCleanupTime(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		_ = s.do(ctx, "reserve", nil)
-		limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+		limited, cancel := work.WithTimeout(ctx, s.run, "limit", 2*time.Minute)
 		defer cancel()
 		_ = s.take(limited, "quote", time.Hour)
 		err := s.listen(ctx, "paid")
@@ -336,57 +234,21 @@ func TestCancellation_IsNotWithheldBeyondTheCleanupTime(t *testing.T) {
 	}, work.CleanupTimeout(time.Minute))
 }
 
-func TestCancellation_IsDeliveredBeforeABackoffSuspendsTheJob(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		var wg sync.WaitGroup
-		var err error
-		wg.Go(func() { err = s.do(ctx, "charge", errors.New("503"), work.StepBackoff(time.Hour, time.Hour)) })
-		wg.Go(func() {
-			select {
-			case <-ctx.Done():
-			case <-time.After(2 * time.Second):
-				_ = s.do(ctx, "mail", nil)
-			}
-		})
-		wg.Wait()
+func TestCancellation_EndsABackoff(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		mail := s.start(ctx, "mail", 2*time.Second)
+		err := s.do(ctx, "charge", errors.New("503"), work.StepBackoff(time.Hour, time.Hour))
 		if codeOf(err) == work.FailureInterrupted {
-			_ = s.do(context.WithoutCancel(ctx), "release", nil)
+			return nil, s.do(context.WithoutCancel(ctx), "release", nil)
 		}
-		return nil, err
+		_, mailed := mail.Await(ctx)
+		return nil, errors.Join(err, mailed)
 	}, func(s *scenario) {
 		time.Sleep(5 * time.Minute)
 		s.cancel()
-		time.Sleep(20 * time.Minute)
+		s.isCanceled()
 		s.didInAnyOrder("charge mail release")
 	}, work.CleanupTimeout(10*time.Minute))
-}
-
-func TestCancellation_EndsAPacedReplay(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
-		_ = s.take(ctx, "render", 30*time.Minute)
-		_ = group(ctx, func(ctx context.Context) error {
-			if s.deployed.Load() {
-				return nil
-			}
-			return s.take(ctx, "b", time.Second)
-		}, func(ctx context.Context) error { return s.take(ctx, "c", 2*time.Second) })
-		err := s.listen(ctx, "go")
-		if codeOf(err) == work.FailureInterrupted {
-			_ = s.do(context.WithoutCancel(ctx), "release", nil)
-		}
-		return "ok", err
-	}, func(s *scenario) {
-		time.Sleep(time.Hour)
-		s.deployed.Store(true)
-		s.signal("go", nil)
-		time.Sleep(35 * time.Minute)
-		s.cancel()
-		began := time.Now()
-		_, _ = s.await()
-		if took := time.Since(began); took > time.Minute {
-			s.Errorf("the cancel took %v", took)
-		}
-	})
 }
 
 func TestStrict_MapSurvivesEveryKillPoint(t *testing.T) {
@@ -403,67 +265,8 @@ func TestStrict_MapSurvivesEveryKillPoint(t *testing.T) {
 	})
 }
 
-func TestReplayOrder_ReplayThatBeginsLateInTheAttemptKeepsTheOrder(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		time.Sleep(8200 * time.Millisecond)
-		branch := func(name string, delay time.Duration) func(context.Context) error {
-			return func(ctx context.Context) error {
-				time.Sleep(delay)
-				_, err := work.Do(ctx, s.run, name, s.slow(name, 100*time.Millisecond))
-				return err
-			}
-		}
-		if err := group(ctx, branch("a", 0), branch("b", time.Millisecond)); err != nil {
-			return nil, err
-		}
-		return "done", s.shortNap(ctx)
-	}, func(s *scenario) {
-		s.completes("done")
-		s.logs("replay timed out", 0)
-	}, work.AttemptTimeout(10*time.Second))
-}
-
-func TestContinue_KeepsTheWinnerOfARace(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		winner, wait := race(func() {
-			_ = s.take(ctx, "a", time.Second)
-			time.Sleep(time.Second)
-		}, func() { _ = s.take(ctx, "b", 5*time.Second) })
-		defer wait()
-		return work.Do(ctx, s.run, fmt.Sprint("book-", winner), func(context.Context) (int, error) {
-			time.Sleep(10 * time.Second)
-			return winner, s.down()
-		}, work.StepAttempts(1))
-	}, func(s *scenario) {
-		s.fails("down", "503")
-		check(s.T, s.resume(registry.Continuation{}))
-		s.completes("0")
-	})
-}
-
-func TestContinue_DoesNotRestartACanceledLoser(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
-		losing, cancel := context.WithCancel(ctx)
-		_, wait := race(func() { _ = s.take(ctx, "a", time.Second) }, func() {
-			_, _ = work.Do(losing, s.run, "b", func(ctx context.Context) (any, error) {
-				time.Sleep(2 * time.Second)
-				s.note("b")
-				return nil, ctx.Err()
-			})
-		})
-		cancel()
-		defer wait()
-		return nil, s.do(ctx, "book", s.down())
-	}, func(s *scenario) {
-		s.fails("down", "503")
-		check(s.T, s.resume(registry.Continuation{}))
-		s.completes("<nil>")
-		s.did("a book b book")
-	})
-}
-
 func TestContinue_FailedItemKeepsItsPlaceInAMap(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Map(ctx, s.run, "m", []int{3, 5, 7, 11, 13, 17}, 2, func(ctx context.Context, ms int) (any, error) {
 			return work.Do(ctx, s.run, "x", func(context.Context) (any, error) {
 				time.Sleep(time.Duration(ms) * time.Millisecond)
@@ -478,26 +281,25 @@ func TestContinue_FailedItemKeepsItsPlaceInAMap(t *testing.T) {
 		s.fails("down", "503")
 		check(s.T, s.resume(registry.Continuation{From: "work.end"}))
 		s.completes("<nil>")
-		s.logs("replay timed out", 0)
 	})
 }
 
 func TestContinue_StrictJobStaysStrict(t *testing.T) {
-	playStrict(t, renamedStep, func(s *scenario) {
+	play(t, renamedStep, func(s *scenario) {
 		s.suspends()
 		check(s.T, work.Cancel(s.Context(), s.r, "job", "stop"))
 		s.deployed.Store(true)
 		check(s.T, s.resume(registry.Continuation{}))
-		s.diverges(`"pay"`, `"charge"`)
+		s.diverges("'pay'", "'charge'")
 		s.did("charge")
 	})
 }
 
-func TestContinue_OnceJobRepeatsItsTimeout(t *testing.T) {
+func TestContinue_KeepsATimeoutThatTheJobHasHandled(t *testing.T) {
 	for name, option := range map[string]work.Option{"once": work.Once(), "control": work.Attempts(1)} {
 		t.Run(name, func(t *testing.T) {
-			playBoth(t, func(ctx context.Context, s script) (any, error) {
-				limited, cancel := context.WithTimeout(ctx, 10*time.Second)
+			play(t, func(ctx context.Context, s script) (any, error) {
+				limited, cancel := work.WithTimeout(ctx, s.run, "limit", 10*time.Second)
 				defer cancel()
 				choice := "confirm"
 				_ = s.take(limited, "a", time.Minute)
@@ -536,7 +338,7 @@ func TestMap_ReportsASuspensionBeforeAFailure(t *testing.T) {
 }
 
 func TestCancellation_IsNotReportedWhileItIsWithheld(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		if _, canceled := s.run.CancelRequested(); canceled {
 			return nil, work.ErrCancelRequested
 		}
