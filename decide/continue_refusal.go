@@ -126,7 +126,7 @@ func unsafeText(id string, u *journal.Unsafe) string {
 // otherRisks names the rejections that a possible undo hides, since force overrides them all at once.
 func (p *plan) otherRisks(j *journal.Plan) (text string) {
 	if j.RerunProblem != nil {
-		text += fmt.Sprintf(". --force would also reopen %q, which the workflow had given up", j.RerunProblem.Reopened)
+		text += fmt.Sprintf(". --force would also reopen %q, which the job had given up", j.RerunProblem.Reopened)
 	}
 	if overdue := j.OverdueTimers(); len(overdue) > 0 {
 		text += ". --force would also let overdue timers fire at once: " + rules.QuoteNames(overdue)

@@ -10,14 +10,14 @@ import (
 )
 
 const unmarkedUndoAdvice = "would finish an undo, but the cluster needs storage format 8 to keep it from resuming other work. " +
-	"Finish the upgrade first. If the workflow's code has not changed since the job failed, you can add --force instead"
+	"Finish the upgrade first. If the job's code has not changed since the job failed, you can add --force instead"
 
 // rerunRefusal explains the [journal.RerunProblem] of a plan.
 func rerunRefusal(j *journal.Plan) *lifeRefusal {
 	refusal := &lifeRefusal{reason: refusedUnsafe}
 	switch problem := j.RerunProblem; {
 	case problem.PlainJob:
-		refusal.advice = "is not a workflow, so --rerun does not apply. Continue it without --rerun, or use --from with the step"
+		refusal.advice = "has not recorded the order of its calls as a workflow does, so --rerun does not apply. Continue it without --rerun, or use --from with the step"
 	case problem.Unmatched != "":
 		refusal.reason = refusedNoStep
 		refusal.advice = fmt.Sprintf("has no failure that matches %q, and no finished step of that name. "+
@@ -30,7 +30,7 @@ func rerunRefusal(j *journal.Plan) *lifeRefusal {
 			problem.ActedOn, rules.ShellWord(problem.ActedOn))
 	default:
 		refusal.forcible = true
-		refusal.advice = fmt.Sprintf("would reopen %q, which the workflow had given up and may have undone or replaced. "+
+		refusal.advice = fmt.Sprintf("would reopen %q, which the job had given up and may have undone or replaced. "+
 			"A step could now succeed, and a wait would start over and take a late signal. "+
 			"Do the remaining work by hand or in a new job. If reopening is safe, add --force", problem.Reopened)
 	}

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file finds the calls that may have undone a job's work, as a refund does. A repair that resumed
@@ -74,6 +76,46 @@ func (p workflowPlan) checkPending() *Unsafe {
 	return p.unsafeAfter(slices.DeleteFunc(calls, func(call *plannedCall) bool {
 		return !follows[call] || !call.latest.inherited || !call.latest.pending() || !call.keepsWork()
 	}))
+}
+
+// checkUnrehearsed adds to the checks of a plain continue for a job that is no workflow. Its own code may have
+// reacted to a failure without a call, and corrected code need not repeat a cleanup. Spec 21.4.
+func (p workflowPlan) checkUnrehearsed(job *registry.ProcessRecord, unsafe *Unsafe) *Unsafe {
+	outcomes := p.latestOutcomes()
+	var causes []*plannedEvent
+	for _, path := range causesOf(job.Status.AwaitOutput).Causes {
+		if cause := outcomes[path]; cause != nil && cause.discarded {
+			causes = append(causes, cause)
+		}
+	}
+	first := slices.IndexFunc(p.events, func(event plannedEvent) bool {
+		if len(causes) > 0 {
+			return event.discarded && event.Entry.Failure()
+		}
+		return p.wasHandled(event)
+	})
+	unsafe = cmp.Or(unsafe, p.findCleanup(job, causes))
+	// The cleanup of a cancellation that stays has been cut off, and its last step may have no entry.
+	keepsCancellation := slices.ContainsFunc(p.events, func(event plannedEvent) bool {
+		return event.Entry.Kind == KindCanceled && !event.discarded
+	})
+	if unsafe == nil && (keepsCancellation || len(causes) == 0 && first >= 0) {
+		calls := p.calls()
+		follows := p.followers(calls, func(*plannedEvent) bool { return true })
+		unsafe = &Unsafe{Later: namesOf(calls, func(call *plannedCall) bool { return follows[call] })}
+	}
+	if unsafe != nil && first >= 0 && len(unsafe.Handled) == 0 {
+		unsafe.From = p.events[first].label()
+	}
+	return unsafe
+}
+
+// wasHandled reports whether a job that has ended without a cause may have reacted to the event.
+func (p *Plan) wasHandled(event plannedEvent) bool {
+	if event.Entry.Kind == KindFailure { // a job that was canceled for its parent resumes with its failures
+		return event.Sequence > p.stoppedAt && !(event.discarded && event.Entry.overBudget())
+	}
+	return event.Entry.Kind == KindInterrupted && !event.discarded
 }
 
 // undoesOwnError reports whether a call of a cleanup is open although nothing has failed. A continue

@@ -138,7 +138,8 @@ func (p workflowPlan) deliveryOf(outcome *plannedEvent) (previous int) {
 }
 
 // discard marks what a continue does not keep.
-func (p workflowPlan) discard(v verdict, how registry.Continuation) {
+func (p workflowPlan) discard(job *registry.ProcessRecord, how registry.Continuation) {
+	v := causesOf(job.Status.AwaitOutput).Verdict
 	cause := p.causeOf(v)
 	if v.Obstacle != "" {
 		p.markSpawnsAfter(cause)
@@ -159,6 +160,9 @@ func (p workflowPlan) discard(v verdict, how registry.Continuation) {
 		p.discardIf(v.discards)
 		p.UndoOnly = !how.Force && !v.exists() && p.undoesOwnError()
 		unsafe = cmp.Or(p.checkVerdict(v), p.checkPending())
+		if job.Runs.Workflow == "" && !p.previous.UndoOnly {
+			unsafe = p.checkUnrehearsed(job, unsafe)
+		}
 	default:
 		resumesChild := p.findChildFailure(from) >= 0
 		if resumesChild {
