@@ -127,7 +127,6 @@ type stepJob struct {
 	// beforeCrash is called once, after the next run of the step "debit" and before its entry is
 	// recorded. The attempt then loses its lease.
 	beforeCrash atomic.Pointer[func()]
-	versions    []work.HandlerOption
 	sqlite      bool
 	workflow    bool
 	// hook observes the steps, and is crashHook by default.
@@ -197,7 +196,7 @@ func (j *stepJob) serve(handler stepHandler) {
 	if j.workflow {
 		handle = work.HandleWorkflow[any, any]
 	}
-	handle(w, j.id, func(ctx context.Context, run *work.Run, _ any) (any, error) { return handler(ctx, run) }, j.versions...)
+	handle(w, j.id, func(ctx context.Context, run *work.Run, _ any) (any, error) { return handler(ctx, run) })
 	var running sync.WaitGroup
 	running.Go(func() {
 		if err := w.Run(work.ContextWithHooks(j.Context(), work.Hooks{Step: j.hook})); err != nil {

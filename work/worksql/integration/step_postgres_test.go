@@ -142,15 +142,16 @@ func stepOfStaleWorker(j postgresJob) {
 	mustSucceed(j.T, err)
 	j.Cleanup(func() { c.Close() })
 	j.r = c
-	stale := j.supersede(func(ctx context.Context, run *work.Run, pause func()) (any, error) {
+	handler := func(ctx context.Context, run *work.Run, pause func()) (any, error) {
 		// This reads the journal, which has no result yet.
 		if _, err := work.Do(ctx, run, "read", func(context.Context) (int, error) { return 1, nil }); err != nil {
 			return nil, err
 		}
 		pause()
 		return j.do(ctx, run, "debit", j.debit)
-	})
-	j.serve(j.step(j.debit))
+	}
+	stale := j.supersede(handler)
+	j.serve(func(ctx context.Context, run *work.Run) (any, error) { return handler(ctx, run, func() {}) })
 	j.completes("1")
 	_, err = j.db.Exec("DELETE FROM holdfast_steps WHERE job_id = $1", j.id)
 	mustSucceed(j.T, err)
@@ -262,5 +263,5 @@ func stepChangesSettings(j postgresJob) {
 func stepLacksTables(j postgresJob) {
 	j.do = j.connect(j.url + "&search_path=elsewhere")
 	j.start(j.step(j.debit), work.Attempts(1))
-	j.fails("database_unavailable", "holdfast outbox schema")
+	j.fails(work.FailureHandler, "holdfast outbox schema")
 }

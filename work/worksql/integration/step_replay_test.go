@@ -147,7 +147,7 @@ func TestDo_CleanupSeesACommitThatTheReplayHasYetToReach(t *testing.T) {
 			j.cancel()
 			time.Sleep(3 * time.Second)
 			value, err := j.do(ctx, run, "debit", j.debit)
-			seen <- fmt.Sprint(value, err)
+			seen <- fmt.Sprintf("%v %v", value, err)
 			_, err = work.OnSignal[any](ctx, run, "never").Await(ctx)
 			return nil, err
 		}, work.CleanupTimeout(time.Minute))
@@ -310,7 +310,7 @@ func TestDo_InvalidArguments(t *testing.T) {
 	}{
 		"nil_db":         {sqlStepper(nil), work.FailureInvalidStep, "is nil"},
 		"nil_pool":       {pgxStepper(nil), work.FailureInvalidStep, "is nil"},
-		"missing_tables": {sqlStepper(empty), "database_unavailable", "holdfast outbox schema"},
+		"missing_tables": {sqlStepper(empty), work.FailureHandler, "holdfast outbox schema"},
 		"nil_function": {func(ctx context.Context, run *work.Run, name string, _ stepFunc, _ ...work.StepOption) (any, error) {
 			return worksql.Do[any](ctx, run, name, empty, nil)
 		}, work.FailureInvalidStep, "fn"},

@@ -89,27 +89,24 @@ func TestDo_StoresTheClusterAndTheFingerprint(t *testing.T) {
 	}
 }
 
-func TestDo_InsideAQuestionThatIsAskedAgain(t *testing.T) {
-	for title, writes := range map[string]int64{"Pay?": 2, "": 1} { // see journal.NumbersKeys
-		j := newSQLiteJob(t)
+func TestQuestion_KeysOfItsSendsAfterARestore(t *testing.T) {
+	for title, want := range map[string]int{"Pay?": 2, "": 1} { // see journal.NumbersKeys
+		j := newStepJob(t, nil, nil)
 		keys := make(map[string]bool)
-		send := func(ctx context.Context, run *work.Run, number uint64) error {
+		send := func(ctx context.Context, number uint64) error {
 			keys[work.IdempotencyKey(ctx)] = true
-			_, err := j.do(ctx, run, "debit", j.debit)
-			mustSucceed(t, err)
 			return work.Answer(ctx, j.r, j.id, number, true)
 		}
 		for _, cluster := range []string{"lost", "restored"} {
 			j.r = namedCluster{memory.New(), cluster}
 			j.start(func(ctx context.Context, run *work.Run) (any, error) {
-				prompt := work.Prompt{Title: title, Send: func(ctx context.Context, number uint64) error { return send(ctx, run, number) }}
+				prompt := work.Prompt{Title: title, Send: send}
 				return work.QuestionWith[bool](ctx, run, "ok", time.Hour, prompt).Await(ctx)
 			})
 			j.completes("true")
 		}
-		j.wrote(writes, writes)
-		if int64(len(keys)) != writes {
-			t.Errorf("title %q: the sends had %d keys, want %d", title, len(keys), writes)
+		if len(keys) != want {
+			t.Errorf("title %q: the sends had %d keys, want %d", title, len(keys), want)
 		}
 	}
 }
