@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
-	"github.com/holdfast-registry/holdfast/registry/operation"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -119,33 +118,4 @@ func (d *advance) releaseOf(r *pb.JobRecord) (*journal.Entry, error) {
 	}
 	settlement.Unused = r.GetRelease().Unused
 	return journal.Release(path, d.lease.FencingToken, settlement), nil
-}
-
-// park suspends the job, in one commit with the releases of the steps around its waits.
-func (s *suspension) park(ctx context.Context, parking registry.Parking) error {
-	var notes []journal.Write
-	for _, r := range s.in.OnSuspend {
-		release, err := s.releaseOf(r)
-		if err != nil {
-			return err
-		}
-		release.Suspended = !release.Unused
-		notes = append(notes, journal.Write{Entry: release})
-	}
-	if len(notes) == 0 {
-		return s.node.Park(ctx, s.completion(), parking)
-	}
-	err := jobs.DeclareEventTypes(ctx, s.node, &s.job)
-	for len(notes) > 0 && err == nil {
-		operations, appends, invalid := journal.Batch(s.job.ID, s.fence(), notes)
-		if invalid != nil {
-			return invalid
-		}
-		notes = notes[len(appends):]
-		if len(notes) == 0 {
-			operations = append(operations, operation.Park{Completion: s.completion(), Parking: parking})
-		}
-		_, err = s.node.Batch(ctx, operations)
-	}
-	return journal.Unbatched(err)
 }

@@ -1,7 +1,8 @@
 // Package jobapi implements the Jobs service, with which clients in any language submit and run jobs.
 // It does on the leader what package work does in a Go worker, with the decisions of package jobs and the
 // same registry calls, and retains nothing between requests but a cache of parsed journals and open waits.
-// See docs/spec/job-api.md and ADR 0038.
+// See docs/spec/job-api.md and ADR 0038. The files trace_protocol_*.go serve only the plain jobs of workers
+// that declare no language, as those of 0.7.0.
 package jobapi
 
 import (

@@ -61,16 +61,6 @@ func (s *suspension) add(w *pb.JobWait, p progress) {
 	}
 }
 
-// addOver takes note of a wait that has ended. With thousands of children some have always just
-// finished, and must not keep their parent from being suspended.
-func (s *suspension) addOver(w *pb.JobWait, result *journal.Entry) {
-	if w.Group > 0 && len(w.Members) == 0 && (w.Settle || !result.Failure()) {
-		s.started = append(s.started, w.Group)
-	} else {
-		s.more = true
-	}
-}
-
 // settle suspends the job if the worker asks for that and nothing speaks against it, and otherwise
 // tells the worker when to ask again.
 func (s *suspension) settle(ctx context.Context) error {

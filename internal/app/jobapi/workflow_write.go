@@ -20,6 +20,8 @@ const (
 	maxCallsBytes   = 32 << 10
 	maxRuntimeBytes = 256
 	maxDigestBytes  = 64
+	// maxTracedPathBytes leaves room for the name of a group or of a repeated wait after the longest path.
+	maxTracedPathBytes = journal.MaxPathBytes + 64
 )
 
 func (a *attempt) writesTurns() bool { return rules.WritesTurns(&a.job) }

@@ -21,9 +21,6 @@ var eventTypes = [...]journal.EventType{
 	pb.JobTraceEventType_JOB_TRACE_EVENT_TYPE_RETRIED:  journal.Retried,
 }
 
-// maxTracedPathBytes leaves room for the name of a group or of a repeated wait after the longest path.
-const maxTracedPathBytes = journal.MaxPathBytes + 64
-
 func checkTrace(trace []*pb.JobTraceEvent) error {
 	if len(trace) > rules.MaxTraceEvents {
 		return invalid("trace", "an attempt can send %d events at a time", rules.MaxTraceEvents)
