@@ -56,6 +56,17 @@ func TestPlainTurns_SuspendsAndReplays(t *testing.T) {
 	a.get("j").has(`{"state": "failed", "error": {"code": "invalid_step"}}`)
 }
 
+func TestPlainTurns_ExampleOfTheSpecification(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.plainRun(`{}`)
+	x.signal("approve", "true")
+	x.write(`{"path": "charge", "result": 20}`, "charge").has(`{"turns": {"inputs": ["charge"]}}`)
+	x.advance(`%s, "waits": [{"path": "approve"}]`, x.nextWrite(`{"path": "approve", "signal": "approve"}`)).
+		has(`{"offers": [{"path": "approve", "offer_id": "1 approve", "value": true}]}`)
+	x.write(`{"path": "approve", "take": "1 approve"}`, "approve").has(`{"turns": {"inputs": ["approve"]}}`)
+}
+
 func TestPlainTurns_CancellationDuringOwnCode(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", `, "cleanup_timeout_ms": 600000`)
