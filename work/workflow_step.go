@@ -146,7 +146,7 @@ func (s *workflowStep) FindCommitted() (entry *journal.Entry, err error) {
 	err = s.host.locked(func(c *baseCall) error {
 		result, err := c.findResult(s.host.ctx, s.options.Database, s.execution.Path)
 		if result != nil {
-			entry = &journal.Entry{Kind: journal.KindResult, Path: s.execution.Path, Value: result.Value}
+			entry = &journal.Entry{Kind: journal.KindResult, Path: s.execution.Path, Value: result.Value, Hints: result.Hints}
 			entry.AddDetails(s.options.details)
 			s.meter.Estimate = nil // the run that has committed was charged
 		}
