@@ -138,6 +138,7 @@ Command-specific exit codes:
   job await      5 failed, 6 canceled, 7 abandoned (also process await,
                  job submit --wait, job logs -f)
   job check      8 problems found, 9 none found but the check was incomplete
+  job outdated   8 a job is listed
   cluster check  1 warning, 2 critical, 3 unreachable
   serve          5 node removed from its cluster, or data directory rolled back
   break          1 a check failed, 2 the run could not be completed
