@@ -170,13 +170,14 @@ var quickly = work.Backoff(time.Millisecond, time.Millisecond)
 var tests = map[string]func(a *application){
 	"from a request through steps to a child": func(a *application) {
 		a.handle("order", func(ctx context.Context, run *work.Run) error {
-			return do(ctx, run, "pack", func(ctx context.Context) error {
-				work.Spawn[string](ctx, run, "mail", "email", secret, work.Detached())
-				return do(ctx, run, "weigh", func(ctx context.Context) error {
-					_, span := a.provider.Tracer("test").Start(ctx, "scale")
-					span.End()
-					return nil
-				})
+			if err := do(ctx, run, "pack", nothing); err != nil {
+				return err
+			}
+			work.Spawn[string](ctx, run, "mail", "email", secret, work.Detached())
+			return do(work.Scope(ctx, "parcel"), run, "weigh", func(ctx context.Context) error {
+				_, span := a.provider.Tracer("test").Start(ctx, "scale")
+				span.End()
+				return nil
 			})
 		})
 		a.handle("email", func(ctx context.Context, run *work.Run) error { return do(ctx, run, "send", nothing) })
@@ -189,11 +190,11 @@ var tests = map[string]func(a *application){
 			"  submit order",
 			"    run order completed",
 			"      step pack completed",
-			"        submit email",
-			"          run email completed",
-			"            step send completed",
-			"        step pack/weigh completed",
-			"          scale")
+			"      submit email",
+			"        run email completed",
+			"          step send completed",
+			"      step parcel/weigh completed",
+			"        scale")
 		for name, want := range map[string]string{
 			"submit order": "producer map[messaging.destination.name:order messaging.message.id:ID messaging.operation.name:submit " +
 				"messaging.operation.type:send messaging.system:holdfast]",
@@ -261,7 +262,7 @@ var tests = map[string]func(a *application){
 	"a suspension is no error, and a replay adds no spans": func(a *application) {
 		a.handle("approval", func(ctx context.Context, run *work.Run) error {
 			err := do(ctx, run, "before", nothing)
-			work.Spawn[string](ctx, run, "child", "unhandled", nil)
+			work.Spawn[string](ctx, run, "child", "unhandled", nil, work.Detached())
 			if err == nil {
 				_, err = work.OnSignal[bool](ctx, run, "go").Await(ctx)
 			}
