@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
@@ -31,7 +32,11 @@ func (a *Attempt) leaveToOlderWorker(err error) error {
 	if err == nil || !a.live.adopts || rules.HasTurns(a.Job) || !rules.Strict(a.Job) {
 		return err
 	}
-	switch cause := a.host.FailureOf(err); cause.Code {
+	cause, isOwn := err.(*jobs.Failure)
+	if !isOwn {
+		cause = a.host.FailureOf(err)
+	}
+	switch cause.Code {
 	case rules.FailureReplayDiverged, rules.FailureNotDeterministic, rules.FailureInvalidStep:
 		return failure(rules.FailureJournalOutdated, "%s", journal.OutdatedMessage(cmp.Or(a.live.mismatch, cause.Message)))
 	}
