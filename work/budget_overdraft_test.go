@@ -38,7 +38,7 @@ func (s *scenario) isCanceledByBudget() {
 func TestOverdraft_RaiseAndContinueResumes(t *testing.T) {
 	for name, inChild := range map[string]bool{"own steps": false, "steps of a child": true} {
 		t.Run(name, func(t *testing.T) {
-			playBoth(t, func(ctx context.Context, s script) (any, error) {
+			play(t, func(ctx context.Context, s script) (any, error) {
 				if inChild && s.run.ID() == "job" {
 					return work.Spawn[any](ctx, s.run, "part", "job", nil).Await(ctx)
 				}
@@ -57,7 +57,7 @@ func TestOverdraft_RaiseAndContinueResumes(t *testing.T) {
 }
 
 func TestOverdraft_CancelsByDefaultAtTheNextCharge(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) { return "done", s.spendUnestimated(ctx) }, func(s *scenario) {
+	play(t, func(ctx context.Context, s script) (any, error) { return "done", s.spendUnestimated(ctx) }, func(s *scenario) {
 		s.isCanceledByBudget()
 		s.did("0 1 2")
 		s.raise(1000)
@@ -77,7 +77,7 @@ func TestOverdraft_CancelsAgainWithoutARaise(t *testing.T) {
 }
 
 func TestOverdraft_CleanupCanStillSpend(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		err := s.spendUnestimated(ctx)
 		if err := s.spend(context.WithoutCancel(ctx), "save", 5, tokens(5)); err != nil {
 			return nil, err

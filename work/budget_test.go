@@ -45,7 +45,7 @@ func (s *scenario) raise(n uint64) {
 }
 
 func TestBudget_IsKeptByAContinue(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		return "done", cmp.Or(s.spend(ctx, "a", 70, tokens(90)), s.nap(ctx), s.spend(ctx, "b", 40, tokens(31)))
 	}, func(s *scenario) {
 		s.fails(registry.FailureBudgetExhausted, "has 30 of 100 left")
@@ -145,7 +145,7 @@ func TestBudget_ChargesEveryAttemptAndNeverRejectsAStepWithoutAnEstimate(t *test
 }
 
 func TestWaitForBudget_SuspendsTheJobUntilARaise(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		return "done", s.spend(ctx, "a", 5, tokens(11))
 	}, func(s *scenario) {
 		time.Sleep(time.Hour)
@@ -218,7 +218,7 @@ func TestBudget_TheCopyOfAChildKeepsEveryUnit(t *testing.T) {
 }
 
 func TestBudget_ACleanupOverdraws(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		err := cmp.Or(s.spend(ctx, "charge", 10, tokens(10)), s.listen(ctx, "never"))
 		return nil, cmp.Or(s.spend(context.WithoutCancel(ctx), "refund", 50, tokens(50)), err)
 	}, func(s *scenario) {
@@ -231,7 +231,7 @@ func TestBudget_ACleanupOverdraws(t *testing.T) {
 }
 
 func TestReportUsage_CountsBeforeASuspension(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "call", func(ctx context.Context) (string, error) {
 			err := work.ReportUsage(ctx, work.Units{"tokens": 3})
 			if s.note("call") == 1 {

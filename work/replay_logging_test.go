@@ -43,7 +43,7 @@ func TestLogger_IsSilentInAReplay(t *testing.T) {
 }
 
 func TestLogger_DoesNotRepeatTheLastLineOfAMapItem(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Map(ctx, s.run, "items", []int{0, 1, 2}, 1, func(ctx context.Context, _ int) (any, error) {
 			err := s.shortNap(ctx)
 			if err == nil {

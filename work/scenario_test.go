@@ -62,8 +62,8 @@ func playStrict(t *testing.T, handler scenarioHandler, test func(s *scenario), o
 
 // playBoth plays a scenario without and with a version.
 func playBoth(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ...work.Option) {
-	t.Run("lenient", func(t *testing.T) { play(t, handler, test, opts...) })
-	t.Run("strict", func(t *testing.T) { playStrict(t, handler, test, opts...) })
+	t.Run("without a version", func(t *testing.T) { play(t, handler, test, opts...) })
+	t.Run("with a version", func(t *testing.T) { playStrict(t, handler, test, opts...) })
 }
 
 func (s *scenario) play(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ...work.Option) {
@@ -241,22 +241,6 @@ func (s *scenario) history() []byte {
 	text, err := json.Marshal(journal.History{Record: s.record(), Events: events})
 	check(s.T, err)
 	return text
-}
-
-// group runs branches as errgroup.WithContext does: the first error cancels the others.
-func group(ctx context.Context, branches ...func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var running sync.WaitGroup
-	for _, branch := range branches {
-		running.Go(func() {
-			if err := branch(ctx); err != nil {
-				cancel(err)
-			}
-		})
-	}
-	running.Wait()
-	return context.Cause(ctx)
 }
 
 // asGroup runs each function in a branch. The first error cancels the others, and is returned.

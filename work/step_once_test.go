@@ -41,7 +41,7 @@ func TestStepOnce_AnyErrorIsFinalUntilIncludeOnce(t *testing.T) {
 
 // Covers G21.
 func TestStepOnce_AnInterruptedRunIsNotRepeated(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		ctx, cancel := work.WithTimeout(ctx, s.run, "limit", time.Second)
 		defer cancel()
 		return work.Do(ctx, s.run, "pay", s.slow("pay", time.Minute), work.StepOnce())

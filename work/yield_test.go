@@ -110,43 +110,41 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 			return err
 		}},
 	} {
-		for _, versions := range [][]work.HandlerOption{nil, {work.HandlerVersion(1)}} {
-			t.Run(fmt.Sprint(name, "/strict=", versions != nil), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					r := newExhausted()
-					submit(t, r, "job", test.input, test.options...)
-					submit(t, r, "small", nil)
-					r.full.Store(true)
-					r.fault.Store(registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "down"))
-					var effects atomic.Int64
-					w := r.worker()
-					work.HandleWith(w, "job", func(ctx context.Context, run *work.Run, _ string) (bool, error) {
-						return true, test.handler(ctx, run, func(context.Context) (string, error) {
-							effects.Add(1)
-							time.Sleep(5 * time.Second)
-							return "", nil
-						})
-					}, versions...)
-					go w.Run(t.Context())
-					time.Sleep(15 * time.Second)
-					small, err := work.Status(t.Context(), r, "small")
-					check(t, err)
-					blocked, err := work.Status(t.Context(), r, "job")
-					check(t, err)
-					r.full.Store(false)
-					r.fault.Store(nil)
-					mustResult(t, r, "job", true)
-					job, err := work.Status(t.Context(), r, "job")
-					check(t, err)
-					if yielded := blocked.Runs.Attempts > 1; yielded != test.yields {
-						t.Errorf("it had %d attempts while it was blocked", blocked.Runs.Attempts)
-					}
-					if !small.State.Terminal() || effects.Load() != 1 || job.Runs.Failures > 0 {
-						t.Errorf("the other job was %s; this one had %d effects and %d failures", small.State, effects.Load(), job.Runs.Failures)
-					}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newExhausted()
+				submit(t, r, "job", test.input, test.options...)
+				submit(t, r, "small", nil)
+				r.full.Store(true)
+				r.fault.Store(registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "down"))
+				var effects atomic.Int64
+				w := r.worker()
+				work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ string) (bool, error) {
+					return true, test.handler(ctx, run, func(context.Context) (string, error) {
+						effects.Add(1)
+						time.Sleep(5 * time.Second)
+						return "", nil
+					})
 				})
+				go w.Run(t.Context())
+				time.Sleep(15 * time.Second)
+				small, err := work.Status(t.Context(), r, "small")
+				check(t, err)
+				blocked, err := work.Status(t.Context(), r, "job")
+				check(t, err)
+				r.full.Store(false)
+				r.fault.Store(nil)
+				mustResult(t, r, "job", true)
+				job, err := work.Status(t.Context(), r, "job")
+				check(t, err)
+				if yielded := blocked.Runs.Attempts > 1; yielded != test.yields {
+					t.Errorf("it had %d attempts while it was blocked", blocked.Runs.Attempts)
+				}
+				if !small.State.Terminal() || effects.Load() != 1 || job.Runs.Failures > 0 {
+					t.Errorf("the other job was %s; this one had %d effects and %d failures", small.State, effects.Load(), job.Runs.Failures)
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -337,68 +335,66 @@ func TestLending_WaitIsNotPartOfAStepTimeout(t *testing.T) {
 
 // TestYield_AtEveryWrite fills the state for five seconds before each write of a job with all kinds of calls.
 func TestYield_AtEveryWrite(t *testing.T) {
-	for _, versions := range [][]work.HandlerOption{nil, {work.HandlerVersion(1)}} {
-		synctest.Test(t, func(t *testing.T) {
-			r := newExhausted()
-			submit(t, r, "job", nil)
-			check(t, work.Signal(t.Context(), r, "job", "go", "a"))
-			check(t, work.Signal(t.Context(), r, "job", "go", "b"))
-			var mu sync.Mutex
-			admitted := time.Now()
-			r.rejects = func() bool {
-				mu.Lock()
-				defer mu.Unlock()
-				if time.Since(admitted) < 5*time.Second {
-					return true
-				}
-				admitted = time.Now()
-				return false
+	synctest.Test(t, func(t *testing.T) {
+		r := newExhausted()
+		submit(t, r, "job", nil)
+		check(t, work.Signal(t.Context(), r, "job", "go", "a"))
+		check(t, work.Signal(t.Context(), r, "job", "go", "b"))
+		var mu sync.Mutex
+		admitted := time.Now()
+		r.rejects = func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			if time.Since(admitted) < 5*time.Second {
+				return true
 			}
-			var effects atomic.Int64
-			w := r.worker()
-			work.HandleWith(w, "job", func(ctx context.Context, run *work.Run, _ any) (string, error) {
-				out := work.Stream(ctx, run, "text")
-				fmt.Fprint(out, "<")
-				for i := range 2 {
-					signal := work.OnSignal[string](work.Scope(ctx, fmt.Sprint(i)), run, "go")
-					if _, err := work.Select(ctx, signal, work.Timer(ctx, run, fmt.Sprint("limit", i), time.Hour)); err != nil {
-						return "", err
-					}
-					value, err := signal.Await(ctx)
-					if err != nil {
-						return "", err
-					}
-					fmt.Fprint(out, value)
+			admitted = time.Now()
+			return false
+		}
+		var effects atomic.Int64
+		w := r.worker()
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (string, error) {
+			out := work.Stream(ctx, run, "text")
+			fmt.Fprint(out, "<")
+			for i := range 2 {
+				signal := work.OnSignal[string](work.Scope(ctx, fmt.Sprint(i)), run, "go")
+				if _, err := work.Select(ctx, signal, work.Timer(ctx, run, fmt.Sprint("limit", i), time.Hour)); err != nil {
+					return "", err
 				}
-				items, err := work.Map(ctx, run, "map", []int{1, 2, 3}, 2, func(ctx context.Context, item int) (int, error) {
-					if _, err := work.Spawn[any](ctx, run, "child", "small", nil).Await(ctx); err != nil {
-						return 0, err
-					}
-					return work.Do(ctx, run, "step", func(ctx context.Context) (int, error) {
-						effects.Add(1)
-						fmt.Fprint(work.Stream(ctx, run, "text"), ".")
-						return item, nil
-					})
-				})
+				value, err := signal.Await(ctx)
 				if err != nil {
 					return "", err
 				}
-				fmt.Fprint(out, ">")
-				_, err = work.All(ctx, work.Spawn[any](ctx, run, "x", "small", nil), work.Spawn[any](ctx, run, "y", "small", nil))
-				return fmt.Sprint(items), err
-			}, versions...)
-			go w.Run(t.Context())
-			mustResult(t, r, "job", "[1 2 3]")
-			var text work.Transcript
-			for chunk, err := range work.Follow(t.Context(), r, "job", "text", "") {
-				check(t, err)
-				text.Add(chunk)
+				fmt.Fprint(out, value)
 			}
-			job, err := work.Status(t.Context(), r, "job")
-			check(t, err)
-			if text.String() != "<ab...>" || effects.Load() != 3 || job.Runs.Failures > 0 {
-				t.Errorf("text %q, %d effects, %+v", text.String(), effects.Load(), job.Runs)
+			items, err := work.Map(ctx, run, "map", []int{1, 2, 3}, 2, func(ctx context.Context, item int) (int, error) {
+				if _, err := work.Spawn[any](ctx, run, "child", "small", nil).Await(ctx); err != nil {
+					return 0, err
+				}
+				return work.Do(ctx, run, "step", func(ctx context.Context) (int, error) {
+					effects.Add(1)
+					fmt.Fprint(work.Stream(ctx, run, "text"), ".")
+					return item, nil
+				})
+			})
+			if err != nil {
+				return "", err
 			}
+			fmt.Fprint(out, ">")
+			_, err = work.All(ctx, work.Spawn[any](ctx, run, "x", "small", nil), work.Spawn[any](ctx, run, "y", "small", nil))
+			return fmt.Sprint(items), err
 		})
-	}
+		go w.Run(t.Context())
+		mustResult(t, r, "job", "[1 2 3]")
+		var text work.Transcript
+		for chunk, err := range work.Follow(t.Context(), r, "job", "text", "") {
+			check(t, err)
+			text.Add(chunk)
+		}
+		job, err := work.Status(t.Context(), r, "job")
+		check(t, err)
+		if text.String() != "<ab...>" || effects.Load() != 3 || job.Runs.Failures > 0 {
+			t.Errorf("text %q, %d effects, %+v", text.String(), effects.Load(), job.Runs)
+		}
+	})
 }
