@@ -365,7 +365,9 @@ func TestDecoding_ThatGeneratesAValue(t *testing.T) {
 		func(ctx context.Context, run *Run) (numbered, error) {
 			return OnSignal[numbered](ctx, run, "go").Await(ctx)
 		},
-		func(ctx context.Context, run *Run) (numbered, error) { return WaitFor[numbered](ctx, run, "go") },
+		func(ctx context.Context, run *Run) (numbered, error) {
+			return OnSignal[numbered](ctx, run, "go").Await(ctx)
+		},
 	} {
 		handler := func(ctx context.Context, run *Run, _ any) (any, error) {
 			if err := Signal(ctx, run.attempt.worker.registry, run.ID(), "go", struct{}{}); err != nil {

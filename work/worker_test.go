@@ -480,7 +480,7 @@ func TestSuspension_RejectionFailsTheAttempt(t *testing.T) {
 	b := newWorkbench(t)
 	submit(b, "p", Attempts(1))
 	b.start(b.workerOver(&fullParking{b}, map[string]handler{"email": func(ctx context.Context, run *Run) (any, error) {
-		return WaitFor[any](ctx, run, "approve")
+		return OnSignal[any](ctx, run, "approve").Await(ctx)
 	}}))
 	if settled := b.await(1); settled[0].Outcome != OutcomeRetried || b.lease("p") != nil {
 		t.Errorf("%+v, lease %+v", settled, b.lease("p"))
