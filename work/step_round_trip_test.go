@@ -361,22 +361,13 @@ func TestDecoding_ThatGeneratesAValue(t *testing.T) {
 	wantOutcome(t, finishedJobWith(t, inMemory, true, nil, ignore), FailureOutput, "")
 	wantOutcome(t, finishedJobWith(t, inMemory, false, nil, ignore), FailureOutput, "")
 
-	for _, receive := range []func(context.Context, *Run) (numbered, error){
-		func(ctx context.Context, run *Run) (numbered, error) {
-			return OnSignal[numbered](ctx, run, "go").Await(ctx)
-		},
-		func(ctx context.Context, run *Run) (numbered, error) {
-			return OnSignal[numbered](ctx, run, "go").Await(ctx)
-		},
-	} {
-		handler := func(ctx context.Context, run *Run, _ any) (any, error) {
-			if err := Signal(ctx, run.attempt.worker.registry, run.ID(), "go", struct{}{}); err != nil {
-				return nil, err
-			}
-			return receive(ctx, run)
+	handler := func(ctx context.Context, run *Run, _ any) (any, error) {
+		if err := Signal(ctx, run.attempt.worker.registry, run.ID(), "go", struct{}{}); err != nil {
+			return nil, err
 		}
-		wantRejection(t, handler, FailureOutput, "is different in each replay")
+		return OnSignal[numbered](ctx, run, "go").Await(ctx)
 	}
+	wantRejection(t, handler, FailureOutput, "is different in each replay")
 }
 
 func TestDecoding_ThatHasCausedAWarningStillReplays(t *testing.T) {
