@@ -26,13 +26,14 @@ type attempt struct {
 	replays int
 
 	// The oracle's lock guards the rest.
-	events                    []Event
-	called, running, returned set[string]
-	givenUpAt                 map[string]time.Time
-	permits                   map[string]registry.PermitRequest
+	events                []Event
+	called, running       set[string]
+	givenUpAt, returnedAt map[string]time.Time
+	permits               map[string]registry.PermitRequest
 	// leftovers is nil until the handler has returned. It then has what must not remain if the job is
 	// suspended or finished, as a path for each problem.
 	leftovers map[string]string
+	handlerState
 }
 
 type attemptKey struct{}
@@ -48,9 +49,10 @@ func (w *worker) beginAttempt(ctx context.Context, run *work.Run) (context.Conte
 		return ctx, func(work.Outcome, string, error) {}
 	}
 	a := &attempt{
-		worker: w, run: run, called: set[string]{}, running: set[string]{}, returned: set[string]{},
-		givenUpAt: make(map[string]time.Time), permits: make(map[string]registry.PermitRequest),
+		worker: w, run: run, called: set[string]{}, running: set[string]{},
+		givenUpAt: make(map[string]time.Time), returnedAt: make(map[string]time.Time), permits: make(map[string]registry.PermitRequest),
 	}
+	a.contexts = make(map[string]context.Context)
 	w.locked(func() {
 		w.attempts = append(w.attempts, a)
 		w.openAttempts++
@@ -61,10 +63,11 @@ func (w *worker) beginAttempt(ctx context.Context, run *work.Run) (context.Conte
 func (a *attempt) end(outcome work.Outcome, code string, err error) {
 	a.whileAlive(func() {
 		a.counts["attempt "+string(outcome)]++
-		a.expect(outcome != work.OutcomeRetried && code != work.FailureInvalidStep, "an attempt failed", code, err)
+		isOwnFailure := a.ownFailure != nil && code != work.FailureReplayDiverged
+		a.expect((outcome != work.OutcomeRetried || isOwnFailure) && code != work.FailureInvalidStep, "an attempt failed", code, err)
 		a.expect(err == nil || !strings.Contains(err.Error(), "differs from its journal"), "catching up has failed", err)
 		for problem, path := range a.leftovers {
-			a.expect(outcome == work.OutcomeLost || outcome == work.OutcomeReleased, problem, path)
+			a.expect(outcome == work.OutcomeLost || outcome == work.OutcomeReleased || isOwnFailure, problem, path)
 		}
 	})
 	a.locked(func() { a.openAttempts-- })
@@ -73,17 +76,20 @@ func (a *attempt) end(outcome work.Outcome, code string, err error) {
 func (a *attempt) Observe(event Event) {
 	a.whileAlive(func() {
 		a.expect(a.leftovers == nil, "workflow code ran after the end of its attempt", event)
-		if a.replays > 1 {
-			return
-		}
-		a.events = append(a.events, event)
-		switch event.Type {
-		case Called:
-			a.called[event.Path] = true
-		case GaveUp:
-			a.givenUpAt[event.Path] = time.Now()
+		if a.replays <= 1 {
+			a.addEvent(event)
 		}
 	})
+}
+
+func (a *attempt) addEvent(event Event) {
+	a.events = append(a.events, event)
+	switch event.Type {
+	case Called:
+		a.called[event.Path] = true
+	case GaveUp:
+		a.givenUpAt[event.Path] = time.Now()
+	}
 }
 
 // beginStep is a hook, because a SQL step starts before its function does, with the wait for its row.
@@ -95,6 +101,7 @@ func beginStep(ctx context.Context, run *work.Run, name string) (context.Context
 		a.expect(a.called[path], "a step ran without a call", path)
 		a.expect(a.leftovers == nil, "a step started after the end of its attempt", path)
 		a.expect(!a.isGivenUp(path), "a step started after it was given up", path)
+		a.expect(!a.inOwnCode, "a step started during own code", path)
 		for other := range a.running {
 			a.expect(!a.isGivenUp(other) || a.hasHung(other), "a step overtook one that was given up", path, other)
 		}
@@ -115,11 +122,15 @@ func (a *attempt) Act(ctx context.Context, call Call) (int64, error) {
 	a.whileAlive(func() {
 		a.countEffect(call)
 		a.running[call.Path] = true
+		a.contexts[call.Path] = ctx
 		if call.Kind == "once" || call.Kind == "limited" {
 			status, _ := a.permitOf(call.Path)
 			a.expect(status.Granted, "a step ran without its permit", call.Path)
 		}
 	})
+	if a.plain {
+		a.strike(a.faultAt("in a step"))
+	}
 	err := a.behave(ctx, call)
 	a.whileAlive(func() {
 		delete(a.running, call.Path)
@@ -128,7 +139,7 @@ func (a *attempt) Act(ctx context.Context, call Call) (int64, error) {
 		}
 		a.expect(!a.isGivenUp(call.Path) || time.Since(a.givenUpAt[call.Path]) == 0, "a step was given up but not canceled", call.Path)
 		if err == nil && call.Kind != "sql" && call.Kind != "question" {
-			a.returned[call.Path] = true
+			a.returnedAt[call.Path] = time.Now()
 		}
 	})
 	return a.lastValue.Add(1), err
@@ -196,7 +207,7 @@ func (a *attempt) leave() {
 			a.leftovers["the job left while a function was running"] = path
 		}
 	}
-	for path := range a.returned {
+	for path := range a.returnedAt {
 		if !a.isGivenUp(path) && !a.isStored(path) {
 			a.leftovers["the job left without storing a result"] = path
 		}

@@ -92,7 +92,7 @@ func (in interpreter) argument() []int64 {
 }
 
 func (in interpreter) observe(what EventType, call Call, value string) {
-	in.world.Observe(Event{what, call, value, in.run.Now().UnixMilli()})
+	in.world.Observe(Event{what, call, value, in.nowMs()})
 }
 
 func (in interpreter) begin(ctx context.Context, kind, name string, argument any) Call {
@@ -106,8 +106,11 @@ func (in interpreter) begin(ctx context.Context, kind, name string, argument any
 }
 
 // end reports the outcome of a call, and returns its error.
-func (in interpreter) end(call Call, value any, err error) error {
-	if failure, ok := errors.AsType[*work.StepError](err); ok {
+func (in interpreter) end(ctx context.Context, call Call, value any, err error) error {
+	if world, isPlain := in.world.(PlainWorld); isPlain && err != nil {
+		world.CallFailed(call, err, !isBranch(ctx))
+	}
+	if failure, ok := failureOf(err); ok {
 		in.observe(Failed, call, failure.Code)
 		return err
 	}
@@ -120,6 +123,13 @@ func (in interpreter) end(call Call, value any, err error) error {
 		in.results = append(in.results, result)
 	}
 	return nil
+}
+
+// failureOf leaves out a call that its context has ended, which a plain job also reports as a StepError.
+func failureOf(err error) (*work.StepError, bool) {
+	failure, ok := errors.AsType[*work.StepError](err)
+	isOfContext := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	return failure, ok && !(failure.Code == work.FailureInterrupted && isOfContext)
 }
 
 func (in interpreter) step(ctx context.Context, kind string, opts ...work.StepOption) error {
@@ -136,10 +146,10 @@ func (in interpreter) step(ctx context.Context, kind string, opts ...work.StepOp
 		opts = append(opts, work.StepLimitKeys(LimitKey))
 	case "sql":
 		value, err := in.world.SQLStep(ctx, name, call, opts)
-		return in.end(call, value, err)
+		return in.end(ctx, call, value, err)
 	}
 	value, err := work.Do(ctx, in.run, name, func(ctx context.Context) (int64, error) { return in.world.Act(ctx, call) }, opts...)
-	return in.end(call, value, err)
+	return in.end(ctx, call, value, err)
 }
 
 // started is a future, with a function that awaits it and reports its outcome.
@@ -150,8 +160,11 @@ type started struct {
 
 func track[T any](in interpreter, call Call, future *work.Future[T]) started {
 	return started{future, func(ctx context.Context) error {
+		if err := in.ownCode(ctx); err != nil {
+			return err
+		}
 		value, err := future.Await(ctx)
-		return in.end(call, value, err)
+		return in.end(ctx, call, value, err)
 	}}
 }
 
@@ -191,7 +204,7 @@ func (in interpreter) timeout(ctx context.Context, body task) error {
 	limited, cancel := work.WithTimeout(ctx, in.run, name, in.delay)
 	defer cancel()
 	err := body(limited)
-	if limited.Err() != nil && ctx.Err() == nil {
+	if limited.Err() == context.DeadlineExceeded && context.Cause(limited) != context.Cause(ctx) {
 		in.observe(Failed, call, "")
 	}
 	return err

@@ -22,8 +22,12 @@ type row struct {
 type database struct{ *worker }
 
 func (e *execution) SQLStep(ctx context.Context, name string, call Call, opts []work.StepOption) (int64, error) {
-	opts = append(opts, jobs.SQLOption[work.StepOption](func(o *jobs.SQLOptions) { o.Database = database{attemptOf(ctx).worker} }))
-	return work.Do(ctx, e.run, name, func(ctx context.Context) (int64, error) { return e.Act(ctx, call) }, opts...)
+	return attemptOf(ctx).sqlStep(ctx, e.run, name, call, opts)
+}
+
+func (a *attempt) sqlStep(ctx context.Context, run *work.Run, name string, call Call, opts []work.StepOption) (int64, error) {
+	opts = append(opts, jobs.SQLOption[work.StepOption](func(o *jobs.SQLOptions) { o.Database = database{a.worker} }))
+	return work.Do(ctx, run, name, func(ctx context.Context) (int64, error) { return attemptOf(ctx).Act(ctx, call) }, opts...)
 }
 
 func (d database) lock(ctx context.Context, step registry.StoredStep) (r *row, _ error) {

@@ -23,7 +23,11 @@ type selection struct {
 	undoes bool
 	// keeps starts up to three workers, most of which keep the workflow in memory.
 	keeps bool
+	// plain runs each program as a plain job, and cleansUp gives that job a cleanup timeout.
+	plain, cleansUp bool
 }
+
+func isSelectedByHand() bool { return os.Getenv(seedsVariable) != "" }
 
 func selected(t *testing.T) selection {
 	s := selection{count: 24, stride: 2, mixes: 3}
@@ -52,7 +56,11 @@ func (s selection) playWithFaults(t *testing.T, seed int, seen counts) error {
 	random := rand.New(rand.NewPCG(uint64(seed), 1))
 	if s.stride > 0 {
 		for point := random.IntN(s.stride); err == nil && point < points; point += s.stride {
-			_, err = s.play(t, uint64(seed), plan{point: crash}, seen)
+			for _, faults := range s.plansAt(point, random) {
+				if err == nil {
+					_, err = s.play(t, uint64(seed), faults, seen)
+				}
+			}
 		}
 	}
 	for mix := 0; err == nil && mix < s.mixes; mix++ {
@@ -78,7 +86,7 @@ func TestGeneratedWorkflows(t *testing.T) { selected(t).run(t, coverage) }
 func TestGeneratedWorkflows_Rerun(t *testing.T) {
 	s := selected(t)
 	s.reruns = true
-	if os.Getenv(seedsVariable) == "" {
+	if !isSelectedByHand() {
 		s.stride = 0 // most points precede the repair, and the other test crashes those
 	}
 	s.run(t, []string{"continue with a rerun", "rerun failure", "rerun result", "rerun interrupted", "kept gave_up", "kept failed", "continue 2"})
@@ -87,7 +95,7 @@ func TestGeneratedWorkflows_Rerun(t *testing.T) {
 func TestGeneratedWorkflows_FailedUndo(t *testing.T) {
 	s := selected(t)
 	s.undoes = true
-	if os.Getenv(seedsVariable) == "" {
+	if !isSelectedByHand() {
 		s.stride = 0 // as for other reruns
 	}
 	s.run(t, []string{"undo after failed", "undo after cancelled", "rerun failure", "rerun interrupted"})
@@ -96,7 +104,7 @@ func TestGeneratedWorkflows_FailedUndo(t *testing.T) {
 func TestGeneratedWorkflows_KeptInMemory(t *testing.T) {
 	s := selected(t)
 	s.keeps = true
-	if os.Getenv(seedsVariable) == "" {
+	if !isSelectedByHand() {
 		s.count /= 2
 		s.mixes = 1
 		s.stride = 0 // a crash leaves nothing in memory
@@ -115,7 +123,7 @@ func (s selection) run(t *testing.T, coverage []string) {
 	}
 	t.Logf("%+v: %v", s, seen)
 	for _, name := range coverage {
-		if seen[name] == 0 && os.Getenv(seedsVariable) == "" {
+		if seen[name] == 0 && !isSelectedByHand() {
 			t.Errorf("no trial has covered %q", name)
 		}
 	}

@@ -3,6 +3,7 @@ package workflowtest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -14,6 +15,9 @@ import (
 func (p Program) Run(ctx context.Context, run *work.Run, world World) ([]int64, error) {
 	shared := &variables{run: run, world: world, shares: p.Shares}
 	err := interpreter{p.body, shared}.execute(ctx)
+	if err == nil {
+		err = shared.ownCode(ctx)
+	}
 	return slices.Clone(shared.results), err
 }
 
@@ -40,7 +44,8 @@ type (
 )
 
 func (in interpreter) execute(ctx context.Context) (err error) {
-	switch {
+	switch err = in.ownCode(ctx); {
+	case err != nil:
 	case len(in.parts) == 0:
 		err = in.runLeaf(ctx)
 	case slices.Contains(parallel, in.kind):
@@ -112,7 +117,7 @@ func (in interpreter) stepTask(kind string) task {
 }
 
 func (in interpreter) start(ctx context.Context, body task) *branch {
-	return work.Go(ctx, in.run, func(ctx context.Context) (struct{}, error) { return struct{}{}, body(ctx) })
+	return work.Go(ctx, in.run, func(ctx context.Context) (struct{}, error) { return struct{}{}, body(asBranch(ctx)) })
 }
 
 // leave lets a future lose a select at once, so that the workflow may end without awaiting it.
@@ -138,13 +143,14 @@ func (in interpreter) locked(ctx context.Context) error {
 
 // stopAfter cancels the body when the trigger returns, as a Stop button does.
 func (in interpreter) stopAfter(ctx context.Context, trigger, body task) error {
-	stoppable, stop := context.WithCancel(ctx)
+	stopped := fmt.Errorf("the trigger has returned: %w", context.Canceled)
+	stoppable, stop := context.WithCancelCause(ctx)
 	leave(ctx, in.start(ctx, func(ctx context.Context) error {
-		defer stop()
+		defer stop(stopped)
 		return tolerate(trigger(ctx))
 	}))
 	err := body(stoppable)
-	if stoppable.Err() != nil && ctx.Err() == nil {
+	if context.Cause(stoppable) == stopped {
 		return tolerate(err)
 	}
 	return err
@@ -257,7 +263,7 @@ func (in interpreter) runMap(ctx context.Context) error {
 	}
 	indexes := []int{0, 1, 2}[:len(in.parts)]
 	_, err := work.Map(ctx, in.run, name, indexes, limit, func(ctx context.Context, i int) (struct{}, error) {
-		return struct{}{}, in.part(i)(withPrefix(ctx, name+"/"+strconv.Itoa(i)))
+		return struct{}{}, in.part(i)(withPrefix(asBranch(ctx), name+"/"+strconv.Itoa(i)))
 	})
 	return err
 }
@@ -319,6 +325,9 @@ func (in interpreter) trigger(ctx context.Context) started {
 
 // release is deferred, so it also begins when the attempt ends. Its first call must then not return.
 func (in interpreter) release(ctx context.Context) error {
+	if err := in.ownCode(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := work.WithTimeout(context.WithoutCancel(ctx), in.run, in.name("release"), time.Hour)
 	defer cancel()
 	return in.cleanup(ctx, sequence(in.stepTask("step"), in.stepTask(in.sqlOr("risky"))))

@@ -39,6 +39,8 @@ type oracle struct {
 	dueMs                           map[Call]int64
 	// promised has the calls that have had effects, and their results, without times. A plain continue retains them.
 	promised set[Event]
+	// wasCutOff means that a plain job has been canceled without reaching the end of its handler.
+	wasCutOff bool
 	sinceContinue
 }
 
@@ -53,6 +55,7 @@ type sinceContinue struct {
 	finishesUndo bool
 	// A worker knows of the cancellation once the journal has more writes than this.
 	writesAtCancellation int
+	canceledAt           time.Time
 	// These are as of the latest call of [oracle.journal].
 	stored  []registry.ProcessEvent
 	parsed  *journal.Journal
@@ -132,6 +135,7 @@ func (o *oracle) isOver(elapsed time.Duration) (over bool) {
 
 func (o *oracle) noteCancellation() {
 	o.writesAtCancellation = min(o.writesAtCancellation, len(o.journal().Writes()))
+	o.canceledAt = cmp.Or(o.canceledAt, time.Now())
 }
 
 // isStored reports whether the journal has the outcome of a call, or of sending its latest question.
@@ -149,12 +153,20 @@ func (o *oracle) countEffect(call Call) {
 	o.promised[Event{Type: Called, Call: call}] = true
 }
 
-// lastEvents returns what the latest attempt has seen.
-func (o *oracle) lastEvents() []Event {
+// lastAttempt returns nil if there is none.
+func (o *oracle) lastAttempt() *attempt {
 	if len(o.attempts) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(o.attempts, func(a, b *attempt) int { return cmp.Compare(a.fence.FencingToken, b.fence.FencingToken) }).events
+	return slices.MaxFunc(o.attempts, func(a, b *attempt) int { return cmp.Compare(a.fence.FencingToken, b.fence.FencingToken) })
+}
+
+// lastEvents returns what the latest attempt has seen.
+func (o *oracle) lastEvents() []Event {
+	if last := o.lastAttempt(); last != nil {
+		return last.events
+	}
+	return nil
 }
 
 func (o *oracle) jobEnds() {
@@ -167,7 +179,8 @@ func (o *oracle) jobEnds() {
 	o.checkCalls(events)
 	o.checkRows(events)
 	o.checkSignals(events)
-	o.checkBlocks(events)
+	o.checkCleanups(events)
+	o.checkTimers(events)
 }
 
 // checkReplays also finds a cleanup that has run for a suspension, since the next attempt lacks it.
@@ -192,8 +205,11 @@ func (o *oracle) checkCalls(events []Event) {
 			o.promised[event] = true
 			o.finished[event.Path] = true
 		} else if event.Kind == "child" && event.Type == Called {
-			o.expect(o.parsed.Start(journal.Path(event.Path)) != nil, "a child was not spawned", event.Path)
-			o.promised[event] = true
+			if o.parsed.Start(journal.Path(event.Path)) != nil {
+				o.promised[event] = true
+			} else { // a cancellation may come between the event and the call
+				o.expect(o.wasInterrupted(), "a child was not spawned", event.Path)
+			}
 		}
 	}
 	o.expect(len(missing) == 0, "the last replay lacks an effect", missing)
@@ -237,14 +253,21 @@ func (o *oracle) checkSignals(events []Event) {
 	o.expect(len(delivered) == 0, "a signal was delivered but not taken", delivered)
 }
 
-func (o *oracle) checkBlocks(events []Event) {
+func (o *oracle) checkCleanups(events []Event) {
+	for _, event := range events {
+		if event.Kind == "cleanup" {
+			isEnd := func(other Event) bool { return other.Call == event.Call && other.Type == Received }
+			o.expect(slices.ContainsFunc(events, isEnd), "a cleanup did not reach its end", event.Path)
+		}
+	}
+}
+
+func (o *oracle) checkTimers(events []Event) {
 	endedMs := make(map[Call]int64)
 	for _, event := range slices.Backward(events) {
 		switch atMs, ended := endedMs[event.Call]; {
 		case event.Type == Received || event.Type == Failed:
 			endedMs[event.Call] = event.AtMs
-		case event.Kind == "cleanup":
-			o.expect(ended, "a cleanup did not reach its end", event.Path)
 		case event.Type == Called && (event.Kind == "timer" || event.Kind == "timeout"):
 			length, _ := time.ParseDuration(event.Argument)
 			// A named timer keeps its deadline in a continue.
@@ -256,6 +279,9 @@ func (o *oracle) checkBlocks(events []Event) {
 
 // jobContinues forgets the work that the operator has asked to be redone.
 func (o *oracle) jobContinues(how registry.Continuation) {
+	if o.wasInterrupted() {
+		o.counts["continued an interruption"]++
+	}
 	o.beginGeneration()
 	isReopened := func(path string, _ bool) bool { return o.journal().Outcome(journal.Path(path)) == nil }
 	if how.IncludeOnce {

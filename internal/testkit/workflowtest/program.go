@@ -2,6 +2,7 @@
 // A program may complete or fail, but it always ends if it keeps getting signals.
 //
 // The package's tests crash a real worker at every write, and count the effects outside the engine.
+// They also run each program as a plain job, with code of the handler's own between its calls.
 // The fault-injection harness runs the same programs on a real cluster.
 package workflowtest
 

@@ -24,12 +24,12 @@ const (
 // runAfterFirstStep hides all failures from the verdict while that of the first step stands.
 func (r *trial) runAfterFirstStep(ctx context.Context, run *work.Run, world World) ([]int64, error) {
 	err := interpreter{statement{delay: time.Second}, &variables{run: run, world: world}}.step(ctx, firstKind)
-	_, failed := errors.AsType[*work.StepError](err)
+	_, failed := failureOf(err)
 	if err != nil && !failed {
 		return nil, err
 	}
 	results, err := r.program.Run(ctx, run, world)
-	if failed {
+	if failed && !errors.Is(err, errOwnIO) {
 		return nil, work.Fail("partial", nil)
 	}
 	return results, err
@@ -115,7 +115,7 @@ func (o *oracle) jobReruns(how registry.Continuation) {
 // keptEvents returns what the program has seen before the first input that a rerun of the first step withdraws
 // from it: a named outcome, a timeout or a cancellation. Naming the loser of a race changes nothing.
 func (o *oracle) keptEvents(names []string) []Event {
-	if !slices.Contains(names, firstPath) {
+	if !slices.Contains(names, firstPath) || o.lastEvents()[0].AtMs == 0 { // a plain job has no times
 		return nil
 	}
 	untilMs := o.overtakingCommitMs()

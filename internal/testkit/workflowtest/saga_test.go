@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -49,7 +48,7 @@ func TestGeneratedSagas(t *testing.T) {
 	}
 	t.Log(seen)
 	for _, name := range sagaCoverage {
-		if seen[name] == 0 && os.Getenv(seedsVariable) == "" {
+		if seen[name] == 0 && !isSelectedByHand() {
 			t.Errorf("no trial has covered %q", name)
 		}
 	}

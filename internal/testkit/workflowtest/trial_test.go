@@ -37,16 +37,17 @@ type plan map[int]fault
 // trial runs one job, which gets signals, may be canceled, and is continued twice.
 type trial struct {
 	*oracle
-	seed       uint64
-	program    Program
-	plan       plan
-	reruns     bool
-	undoes     bool
-	keeps      bool
-	registry   *memory.Registry
-	generation int
-	lastValue  atomic.Int64
-	goroutines sync.WaitGroup
+	seed            uint64
+	program         Program
+	plan            plan
+	reruns          bool
+	undoes          bool
+	keeps           bool
+	plain, cleansUp bool
+	registry        *memory.Registry
+	generation      int
+	lastValue       atomic.Int64
+	goroutines      sync.WaitGroup
 	// serving is done when the workers have to stop.
 	serving     context.Context
 	stopServing context.CancelFunc
@@ -54,6 +55,8 @@ type trial struct {
 	// The oracle's lock guards the rest.
 	points  int
 	randoms map[string]*rand.Rand
+	// ownFailures has the ways in which the own code of a plain job has failed.
+	ownFailures set[string]
 }
 
 // play returns how many points the trial has reached, and its first violation.
@@ -63,6 +66,7 @@ func (s selection) play(t *testing.T, seed uint64, faults plan, seen counts) (po
 		depth = 3
 	}
 	r := &trial{oracle: newOracle(seen), seed: seed, program: Generate(seed, depth), plan: faults, keeps: s.keeps, randoms: make(map[string]*rand.Rand)}
+	r.plain, r.cleansUp, r.ownFailures = s.plain, s.cleansUp, set[string]{}
 	if s.reruns || s.undoes {
 		r.reruns, r.undoes = s.reruns, s.undoes
 		r.program.Shares = false // a shared counter would give the kept results to other calls
@@ -114,7 +118,11 @@ func (r *trial) drive(ctx context.Context) {
 	r.registry = memory.New()
 	r.machine = machineOf(ctx, r.registry)
 	r.check(r.registry.SetLimit(ctx, registry.LimitTarget{Key: LimitKey}, registry.Limit{Running: new(uint64(1))}))
-	_, err := work.Submit(ctx, r.registry, jobKind, 0, append(Retries(), work.ID(jobID))...)
+	options := append(Retries(), work.ID(jobID))
+	if r.cleansUp {
+		options = append(options, work.CleanupTimeout(time.Hour))
+	}
+	_, err := work.Submit(ctx, r.registry, jobKind, 0, options...)
 	r.check(err)
 	defer r.stopWorkers()
 	for {
@@ -142,10 +150,11 @@ func machineOf(ctx context.Context, r *memory.Registry) (machine *fsm.Machine) {
 	return machine
 }
 
-// hasHadItsOnlyFault saves time, since other trials strike the later generations.
+// hasHadItsOnlyFault saves time, since other trials strike the later generations. A cancellation is
+// followed by one continue.
 func (r *trial) hasHadItsOnlyFault() bool {
-	for point := range r.plan {
-		return len(r.plan) == 1 && r.points > point
+	for point, fault := range r.plan {
+		return len(r.plan) == 1 && r.points > point && (fault != cancellation || r.canceledAt.IsZero())
 	}
 	return false
 }
@@ -175,7 +184,11 @@ func (r *trial) runGeneration(ctx context.Context) {
 		r.stopWorkers()
 		time.Sleep(week)
 	}
-	r.locked(r.jobEnds)
+	if r.plain {
+		r.locked(r.plainJobEnds)
+	} else {
+		r.locked(r.jobEnds)
+	}
 }
 
 func (r *trial) startWorkers(ctx context.Context) {

@@ -29,14 +29,17 @@ func (r *trial) runSaga(ctx context.Context, run *work.Run, world World) ([]int6
 		err = failsAtFirst(forward)
 	}
 	stop()
-	if err == nil {
-		return results, nil
+	if err == nil || errors.Is(err, errOwnIO) { // the job is retried, so nothing may be undone
+		return results, err
 	}
 	// Under context.WithCancel, the worker could not tell that this is a cleanup.
 	cleanup, finish := work.WithTimeout(scope(context.WithoutCancel(ctx), cleanupScope), run, "patience", 2*week)
 	defer finish()
 	undoErr := failsAtFirst(cleanup)
 	_, laterErr := r.program.Run(cleanup, run, world)
+	if errors.Is(laterErr, errOwnIO) {
+		return nil, laterErr
+	}
 	if r.seed%2 == 0 { // the verdict then has the failures of the cleanup too
 		err = errors.Join(err, undoErr, laterErr)
 	}

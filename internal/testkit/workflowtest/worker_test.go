@@ -64,19 +64,19 @@ func (r *trial) startWorker() {
 	if r.keeps && r.chance("keeps", 0.8) { // the oracle compares the others' replays with the workflows in memory
 		options = append(options, work.KeepInMemory())
 	}
-	work.HandleWorkflow(actual, jobKind, func(ctx context.Context, run *work.Run, _ int) ([]int64, error) {
-		world := w.beginExecution(ctx, run)
-		if r.keeps && r.seed%2 == 1 {
-			widen(ctx, run)
-		}
-		if r.undoes {
-			return r.runSaga(ctx, run, world)
-		}
-		if r.reruns {
-			return r.runAfterFirstStep(ctx, run, world)
-		}
-		return r.program.Run(ctx, run, world)
-	}, options...)
+	if r.plain {
+		work.Handle(actual, jobKind, func(ctx context.Context, run *work.Run, _ int) ([]int64, error) {
+			return r.runProgram(ctx, run, plainHandler{attemptOf(ctx)})
+		})
+	} else {
+		work.HandleWorkflow(actual, jobKind, func(ctx context.Context, run *work.Run, _ int) ([]int64, error) {
+			world := w.beginExecution(ctx, run)
+			if r.keeps && r.seed%2 == 1 {
+				widen(ctx, run)
+			}
+			return r.runProgram(ctx, run, world)
+		}, options...)
+	}
 	work.HandleWorkflow(actual, crowdKind, crowd, options...)
 	work.Handle(actual, ChildKind, r.runChild)
 	r.goroutines.Go(func() {
@@ -84,6 +84,16 @@ func (r *trial) startWorker() {
 			r.check(err, work.ErrStillRunning)
 		}
 	})
+}
+
+func (r *trial) runProgram(ctx context.Context, run *work.Run, world World) ([]int64, error) {
+	switch {
+	case r.undoes:
+		return r.runSaga(ctx, run, world)
+	case r.reruns:
+		return r.runAfterFirstStep(ctx, run, world)
+	}
+	return r.program.Run(ctx, run, world)
 }
 
 func (r *trial) runChild(ctx context.Context, _ *work.Run, _ []int64) (int64, error) {
@@ -114,8 +124,8 @@ func (w *worker) faultAt(point string) (f fault) {
 	w.whileAlive(func() {
 		f = w.plan[w.points]
 		w.points++
-		if f == crash {
-			w.counts["crash "+point]++
+		if f == crash || f == cancellation {
+			w.counts[string(f)+" "+point]++
 		} else if f != "" {
 			w.counts[string(f)]++
 		}
