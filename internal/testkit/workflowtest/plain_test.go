@@ -63,21 +63,28 @@ func selectedPlain(t *testing.T) selection {
 	s.plain = true
 	if !isSelectedByHand() {
 		s.count /= 2
-		s.stride += 2 * (s.stride - 1)
+	}
+	if s.stride > 1 && !isSelectedByHand() {
+		s.stride, s.mixes = 5, 1
 	}
 	return s
 }
 
 // plansAt returns the trials for one point. The last one of a plain job cancels the replay that follows.
+// A selection that skips points also skips trials.
 func (s selection) plansAt(point int, random *rand.Rand) []plan {
 	if !s.plain {
 		return []plan{{point: crash}}
 	}
-	return []plan{
+	plans := []plan{
 		{point: choose(random, crash, crash, shutdown)},
 		{point: cancellation},
 		{point: choose(random, crash, shutdown), point + 1 + random.IntN(3): cancellation},
 	}
+	if s.stride > 1 {
+		return []plan{choose(random, plans...)}
+	}
+	return plans
 }
 
 // handlerState is what the oracle knows of the handler in one attempt at a plain job.
@@ -155,7 +162,8 @@ func (h plainHandler) checkLostStep(path string) {
 	returnedAt, hasReturned := h.returnedAt[path]
 	h.expect(!hasReturned || !returnedAt.Before(h.canceledAt), missesResult, path)
 	if outcome := h.journal().Outcome(journal.Path(path)); outcome != nil && h.ran[path] && h.cleansUp {
-		h.expect(outcome.Kind != journal.KindResult, missesResult, path)
+		isEarlier := func(cancellation *journal.Entry) bool { return cancellation.Sequence < outcome.Sequence }
+		h.expect(outcome.Kind != journal.KindResult || slices.ContainsFunc(h.entries[journal.KindCanceled], isEarlier), missesResult, path)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -62,20 +63,21 @@ type saga struct {
 	blocks []*block
 	random *rand.Rand
 	// hasBugs implies that each refund is in a cleanup, since the journal shows no other refund after a bug.
-	hasBugs, hasPlainJobs bool
+	hasBugs bool
+	// plainShare is how many of its jobs are plain.
+	plainShare float64
 }
 
 // place is where a block is generated.
 type place struct {
 	depth    int
-	isPlain  bool
 	payments []*block
 }
 
 func generateSaga(seed uint64) *saga {
 	s := &saga{random: rand.New(rand.NewPCG(seed, 2))}
 	s.hasBugs = s.chance(0.2)
-	s.hasPlainJobs = !s.hasBugs && s.chance(0.2)
+	s.plainShare = choose(s.random, 0, 0, 0.7, 1)
 	s.root = s.job(place{depth: choose(s.random, 1, 2, 2, 3)}, s.forward)
 	return s
 }
@@ -95,8 +97,7 @@ func (s *saga) step(kind string, payments ...*block) *block {
 }
 
 func (s *saga) job(at place, body func(place) *block) *block {
-	at.isPlain = s.hasPlainJobs && s.chance(0.7)
-	if at.isPlain {
+	if s.chance(s.plainShare) {
 		return s.add("job", sagaPlainKind, body(at))
 	}
 	return s.add("job", sagaWorkflowKind, body(at))
@@ -114,10 +115,7 @@ func (s *saga) forward(at place) *block {
 		return ship
 	}
 	at.depth--
-	kinds := []string{"order", "order", "order", "sequence", "loop", "map", "map", "batch", "job"}
-	if !at.isPlain {
-		kinds = append(kinds, "parallel", "timeout")
-	}
+	kinds := []string{"order", "order", "order", "sequence", "loop", "map", "map", "batch", "job", "parallel", "timeout"}
 	switch kind := choose(s.random, kinds...); kind {
 	case "order":
 		return s.order(at)
@@ -204,7 +202,7 @@ func (s *saga) undo(at place, payments []*block) *block {
 	}
 	undo := s.add(choose(s.random, "sequence", "loop"), choose(s.random, "", "", "numbered"), refunds...)
 	if s.hasBugs || s.chance(0.6) {
-		if !at.isPlain && s.chance(0.2) {
+		if s.chance(0.2) {
 			undo = s.add("timeout", "", undo)
 		}
 		undo = s.add("cleanup", "", undo)
@@ -220,7 +218,8 @@ type sagaRun struct {
 	*shop
 	run *work.Run
 	// seen gets the ends of calls. That of a rehearsal is thrown away.
-	seen *replayLog
+	seen    *replayLog
+	isPlain bool
 }
 
 type cleanupKey struct{}
@@ -261,6 +260,9 @@ func sagaOptions() []work.Option {
 }
 
 func (r sagaRun) call(ctx context.Context, b *block, call func() (key string, _ error)) error {
+	if r.isPlain && !isBranch(ctx) {
+		retry.Sleep(ctx, r.ownTime(b))
+	}
 	wasRejected := ctx.Err() != nil
 	key, err := call()
 	if !wasRejected && !errors.Is(err, work.ErrWaiting) {
@@ -270,6 +272,12 @@ func (r sagaRun) call(ctx context.Context, b *block, call func() (key string, _ 
 		return work.Fail(declined, nil)
 	}
 	return err
+}
+
+// ownTime is how long a plain handler is busy before a call, which differs between attempts.
+func (r sagaRun) ownTime(b *block) time.Duration {
+	random := rand.New(rand.NewPCG(r.seed+r.run.Attempt()<<32, uint64(b.number)))
+	return choose[time.Duration](random, 0, 0, 2, 20, 100) * time.Millisecond
 }
 
 // inOrder stops a sequence at its first error, and collects the errors of a loop.
@@ -295,7 +303,7 @@ func (r sagaRun) mapOver(ctx context.Context, b *block, item func(context.Contex
 	limit, _ := strconv.Atoi(b.variant) // the generator has chosen a number
 	indexes := []int{0, 1, 2}[:len(b.parts)]
 	_, err := work.Map(ctx, r.run, b.name(), indexes, limit, func(ctx context.Context, i int) (struct{}, error) {
-		return struct{}{}, item(withPrefix(ctx, b.name()+"/"+strconv.Itoa(i)), i)
+		return struct{}{}, item(withPrefix(asBranch(ctx), b.name()+"/"+strconv.Itoa(i)), i)
 	})
 	return err
 }
@@ -329,7 +337,7 @@ func (r sagaRun) inParallel(ctx context.Context, b *block) error {
 	var errs error
 	for _, part := range b.parts {
 		branches = append(branches, work.Go(branchCtx, r.run, func(ctx context.Context) (struct{}, error) {
-			err := r.execute(ctx, part)
+			err := r.execute(asBranch(ctx), part)
 			if errs == nil || b.variant == "settling" {
 				errs = errors.Join(errs, err)
 			}

@@ -2,7 +2,6 @@ package workflowtest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -77,7 +76,7 @@ type callEnd struct {
 }
 
 func (e callEnd) hasFailed() bool {
-	_, failed := errors.AsType[*work.StepError](e.err)
+	_, failed := failureOf(e.err)
 	return failed
 }
 
@@ -242,7 +241,7 @@ func (s *shop) allowRepeats(isNamed func(step *block) bool) {
 }
 
 // precedes reports whether a step has finished before a call, both in the job's eyes and on the clock.
-// The two differ after a rerun, and among the goroutines of a plain job.
+// The two differ after a rerun.
 func (s *shop) precedes(log *replayLog, step *block, path string) bool {
 	call := slices.IndexFunc(log.ends, func(end callEnd) bool { return end.path == path })
 	if call < 0 || !slices.ContainsFunc(log.ends[:call], func(end callEnd) bool { return end.contains(step) }) {

@@ -133,7 +133,7 @@ func (o *operator) runWorker(ctx context.Context) error {
 	handle := func(ctx context.Context, run *work.Run, number int) (string, error) {
 		job := o.saga.blocks[number]
 		seen := o.beginRun(run.ID(), job, ctx.Value(replayLogKey{}).(*replayLog))
-		return "", sagaRun{o.shop, run, seen}.execute(ctx, job.parts[0])
+		return "", sagaRun{o.shop, run, seen, job.variant == sagaPlainKind}.execute(ctx, job.parts[0])
 	}
 	work.HandleWorkflow(worker, sagaWorkflowKind, handle)
 	work.Handle(worker, sagaPlainKind, handle)
@@ -198,7 +198,6 @@ func (o *operator) cancel(ctx context.Context, id string, force bool) {
 			o.tell("  %s is canceled, force=%t", id, force)
 			o.counts["canceled"]++
 			o.hasLeftChild = true
-			o.hasReacted = o.hasReacted || o.saga.hasPlainJobs // their journals cannot rule out a cleanup
 		})
 	}
 }
@@ -242,7 +241,7 @@ func (o *operator) randomRepair(id string) sagaRepair {
 	case draw < 0.03, id != jobID && draw < 0.1:
 		r.Restart = true
 	case draw < 0.3 || len(ends) == 0:
-	case draw < 0.45 || o.replays[id].job.variant == sagaPlainKind:
+	case draw < 0.45:
 		r.From = choose(o.random, ends...).path
 	case draw < 0.55 && len(o.failedUndos(id)) > 0:
 		r.Rerun = rerunOf(o.failedUndos(id))
@@ -348,12 +347,9 @@ func (o *operator) usualContinue() string {
 	return "the usual continue"
 }
 
-// failedUndos returns the refunds that have failed in the cleanups of a workflow. It returns none if a call
+// failedUndos returns the refunds that have failed in the cleanups of a job. It returns none if a call
 // was given up after the first, because the operator has to decide about that call too.
 func (o *operator) failedUndos(id string) (undos []callEnd) {
-	if o.replays[id].job.variant == sagaPlainKind {
-		return nil
-	}
 	for _, end := range o.replays[id].ends {
 		if end.wasGivenUp() && len(undos) > 0 {
 			return nil
