@@ -63,7 +63,9 @@ func (w *worker) beginAttempt(ctx context.Context, run *work.Run) (context.Conte
 func (a *attempt) end(outcome work.Outcome, code string, err error) {
 	a.whileAlive(func() {
 		a.counts["attempt "+string(outcome)]++
-		isOwnFailure := a.ownFailure != nil && code != work.FailureReplayDiverged
+		a.journal()
+		// After a cancellation, any error ends the handler, which is too early if the journal has a cleanup.
+		isOwnFailure := a.ownFailure != nil && (code != work.FailureReplayDiverged || len(a.entries[journal.KindCanceled]) > 0)
 		a.expect((outcome != work.OutcomeRetried || isOwnFailure) && code != work.FailureInvalidStep, "an attempt failed", code, err)
 		a.expect(err == nil || !strings.Contains(err.Error(), "differs from its journal"), "catching up has failed", err)
 		for problem, path := range a.leftovers {

@@ -30,6 +30,8 @@ type mutant struct {
 	seed    int
 	// reruns means that only the trials with --rerun catch it.
 	reruns bool
+	// plain means that only plain jobs, with a cleanup timeout, catch it.
+	plain bool
 }
 
 var mutants = []mutant{
@@ -37,7 +39,7 @@ var mutants = []mutant{
 		name: "an input is delivered before it is stored", problem: "a replay saw something else",
 		file: "writes.go", anchor: "if err := a.host.Write(records)",
 		code: `if len(inputs) == 1 && len(records) == 1 && records[0].Entry.Kind == journal.KindResult {
-			w.apply(new(journal.Entry))
+			w.apply(new(journal.Entry), true)
 			w.turn++
 			w.nowMs.Store(a.host.NowMs())
 			w.takeTurn(w.deliveryOf(records[0].Entry))
@@ -48,14 +50,14 @@ var mutants = []mutant{
 	},
 	{
 		name: "inputs are delivered in another order than the stored one", problem: "a replay saw something else", seed: 87,
-		file: "writes.go", anchor: "w.apply(turns)", code: "slices.Reverse(turns.Inputs)",
+		file: "writes.go", anchor: "w.apply(turns, true)", code: "slices.Reverse(turns.Inputs)",
 	},
 	{
 		name: "a wait that has lost a select takes a signal", problem: "a signal did not reach its caller",
 		file: "futures.go", anchor: "futures[first].observed = true",
 		code: `for _, f := range futures {
 			if !f.Done() {
-				w.startBranch(nil, func() error { _, err := w.Select(w.root, f); return err }, func(error) {})
+				w.startBranch(nil, nil, func() error { _, err := w.Select(w.root, f); return err }, func(error) {})
 			}
 		}`,
 	},
@@ -89,7 +91,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a suspension is an ordinary cancellation", problem: "a replay saw something else",
-		file: "attempt.go", anchor: "return Ending{Awaits:", code: "a.live.takeTurn(func() { a.live.cancelRoot(nil) })",
+		file: "attempt.go", anchor: "return a.suspension(", code: "a.live.takeTurn(func() { a.live.cancelRoot(nil) })",
 	},
 	{
 		name: "deferred calls return after the end of an attempt", problem: "a replay saw something else",
@@ -119,6 +121,31 @@ var mutants = []mutant{
 	{
 		name: "kept outcomes are delivered in another order", problem: "a rerun has changed a race or an outcome", reruns: true,
 		file: "agenda.go", anchor: "if plan.pending == nil", code: "plan.pending = outcome",
+	},
+	{
+		name: "a step starts before a write describes it", problem: "the last replay lacks an effect", plain: true,
+		file: "writes.go", anchor: "w.checkContexts()", code: "if len(records)+len(inputs) == 0 && !w.needsWrite() { return nil }",
+	},
+	{
+		name: "own code is interrupted while a step is open", problem: missesResult, plain: true,
+		file: "plain_cancellation.go", anchor: "isStep :=", code: "return w.attempt().recordsStepsFirst() && !w.journal.ReachedAll()",
+	},
+	{
+		name: "own code is interrupted before a recorded call", problem: "the last replay lacks a child", plain: true,
+		file: "plain_cancellation.go", anchor: "return slices.ContainsFunc(w.openCalls()", code: "return slices.ContainsFunc(w.openCalls(), isStep)",
+	},
+	{
+		name: "a turn that was cut short gets no further calls", problem: "an attempt failed: [replay_diverged", plain: true,
+		file: "plain_cancellation.go", anchor: "if len(write.Inputs) != 1", code: "return false",
+	},
+	{
+		name: "a call does not wait for the steps that were stopped", problem: ownCodeBesideStep, plain: true,
+		file: "plain.go", anchor: "var stopped []*Execution", code: "return",
+	},
+	{
+		name: "the cancellation has no position", problem: "an attempt failed: [replay_diverged", plain: true,
+		file: "plain_cancellation.go", anchor: `return journal.ScopeCancel.Child(fmt.Sprintf("%d.%d"`,
+		code: `return journal.ScopeCancel.Child(fmt.Sprintf("%d.0", w.turn+1))`,
 	},
 }
 
@@ -153,7 +180,7 @@ func TestMutants(t *testing.T) {
 
 func (m mutant) catch(t *testing.T) {
 	for seed := m.seed; seed < m.seed+mutantSeeds; seed++ {
-		err := selection{stride: 1, mixes: 3, reruns: m.reruns}.playWithFaults(t, seed, counts{})
+		err := selection{stride: 1, mixes: 3, reruns: m.reruns, plain: m.plain, cleansUp: m.plain}.playWithFaults(t, seed, counts{})
 		if err != nil && strings.HasPrefix(err.Error(), m.problem) {
 			fmt.Println("caught with seed", seed)
 			return

@@ -1,6 +1,7 @@
 package workflow_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,28 +25,42 @@ type story struct {
 	program program
 	// want has the final state of each generation, with the steps that ran in it.
 	want string
+	// wantPlain replaces want in a plain job, which a cancellation ends only if it has cost a call.
+	wantPlain string
+	// readsTime means that the program needs Run.Now, which a plain job lacks.
+	readsTime bool
 	// from has the starting point of each continue, and is empty for plain ones. It may end in " --force".
 	from []string
 	// client acts in each generation, which it gets from 1.
 	client func(x *fixture, generation int)
 }
 
-// checkStories runs each story twice: undisturbed, and with leases that are lost in each generation.
+// checkStories runs each story as a workflow, and as a plain job with a cleanup timeout.
 func checkStories(t *testing.T, stories map[string]story) {
 	for name, s := range stories {
-		var points int64
+		s.checkWithFaults(t, name, false)
+		if !s.readsTime {
+			s.want = cmp.Or(s.wantPlain, s.want)
+			s.checkWithFaults(t, name+"_as_plain_job", true)
+		}
+	}
+}
+
+// checkWithFaults runs a story undisturbed, with crashes, and with leases that are lost in each generation.
+func (s story) checkWithFaults(t *testing.T, name string, plain bool) {
+	check := func(name string, crashAt, lostLeases int64) (points int64) {
 		inBubble(t, name, func(x *fixture) {
-			s.check(x, 0)
+			x.plain, x.crashes.at = plain, crashAt
+			s.check(x, lostLeases)
 			points = x.crashes.points.Load()
 		})
-		for point := int64(1); point <= points; point += crashStride(points) {
-			inBubble(t, fmt.Sprint(name, "_with_crash_", point), func(x *fixture) {
-				x.crashes.at = point
-				s.check(x, 0)
-			})
-		}
-		inBubble(t, name+"_with_lost_leases", func(x *fixture) { s.check(x, 2) })
+		return points
 	}
+	points := check(name, 0, 0)
+	for point := int64(1); point <= points; point += crashStride(points) {
+		check(fmt.Sprint(name, "_with_crash_", point), point, 0)
+	}
+	check(name+"_with_lost_leases", 0, 2)
 }
 
 func (s story) check(x *fixture, lostLeases int64) {
@@ -70,7 +85,11 @@ func (s story) check(x *fixture, lostLeases int64) {
 		}
 		events = append(events, fmt.Sprintf("%s %v", job.State, ran))
 	}
-	x.submit()
+	if x.plain {
+		x.submit(cleanupTimeout)
+	} else {
+		x.submit()
+	}
 	runGeneration()
 	starts := make([]string, strings.Count(s.want, ","))
 	copy(starts, s.from)
@@ -153,7 +172,7 @@ func TestContinue_Sequential(t *testing.T) {
 		"inside_timeout":        {program: within("t", time.Minute, sequence(a, b, c)), want: repairedAfter("a b", "b", "b c")},
 		"escaped_timeout":       {program: sequence(a, within("t", time.Minute, step("b", stalls))), want: repairedAfter("a b", "b", "b")},
 		"timeout_around_poll":   {program: sequence(within("t", 11*time.Second, poll), c), want: repairedAfter("", "", "c")},
-		"timer_keeps_deadline":  {program: besideTimer, want: repairedAfter("b", "b", "b")},
+		"timer_keeps_deadline":  {program: besideTimer, readsTime: true, want: repairedAfter("b", "b", "b")},
 		"handled_failure_stays": {program: sequence(orElse(step("card", down), a), b), want: repairedAfter("a b card", "b", "b")},
 		"own_error_with_undo":   {program: withUndo(sequence(a, bug(work.Fail("bug", nil))), c), want: "failed [a c], rejected"},
 		"own_error_gives_up_step": {

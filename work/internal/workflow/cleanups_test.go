@@ -39,7 +39,7 @@ func TestCleanup(t *testing.T) {
 		"bug_spares_other_items":   {program: orElse(shielded(mapOver(1, bug(io.EOF), undo)), sequence()), want: "completed [undo]"},
 		"canceled_while_branch_cleans_up": {
 			program: sequence(background(finally(never, step("release", cancels))), pause),
-			want:    "cancelled [release]",
+			want:    "cancelled [release]", wantPlain: "completed [release]",
 		},
 		"every_branch_with_timeouts_and_children": {
 			program: all(receive("fast"), all(finally(never, sequence(escalate, spawn("child", "works"), undo)))),

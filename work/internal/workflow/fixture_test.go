@@ -34,6 +34,8 @@ type fixture struct {
 	leasesToLose atomic.Int64
 	crashes      *crashes
 	hooks        *work.Hooks
+	// plain makes serve register a plain handler, whose own code precedes each step.
+	plain bool
 
 	mu sync.Mutex
 	// ran has the runs of steps since the last call of takeRuns, and keys the idempotency keys of all runs.
@@ -127,7 +129,11 @@ func (x *fixture) handler(p program) func(context.Context, *work.Run, string) (s
 
 func (x *fixture) serve(p program, opts ...work.HandlerOption) (stop func()) {
 	return x.startWorker(func(w *work.Worker) {
-		work.HandleWorkflow(w, "job", x.handler(p), opts...)
+		if x.plain {
+			work.Handle(w, "job", x.handler(p))
+		} else {
+			work.HandleWorkflow(w, "job", x.handler(p), opts...)
+		}
 		work.HandleWorkflow(w, "child", x.handler(childProgram))
 		work.Handle(w, "plain-child", x.handler(childProgram))
 	})
@@ -335,10 +341,10 @@ type flow struct {
 	notes []string
 }
 
-// program is workflow code, and behavior is the function of a step.
+// program is workflow code, and behavior is the function of a step, or the own code of a plain handler.
 type (
 	program  func(ctx context.Context, f *flow) error
-	behavior func(ctx context.Context, f *flow) error
+	behavior = program
 )
 
 // note adds to the workflow's result.
@@ -349,6 +355,9 @@ func (f *flow) note(values ...any) {
 }
 
 func (f *flow) step(ctx context.Context, name string, behave behavior, opts ...work.StepOption) error {
+	if f.plain && f.run.Kind() == "job" {
+		time.Sleep(time.Duration(f.run.Attempt()%3) * 50 * time.Microsecond)
+	}
 	result, err := work.Do(ctx, f.run, name, func(ctx context.Context) (string, error) {
 		f.recordRun(name, work.IdempotencyKey(ctx))
 		if f.leasesToLose.Add(-1) >= 0 {

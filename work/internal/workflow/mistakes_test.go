@@ -1,5 +1,3 @@
-//lint:file-ignore SA1019 A workflow has to reject the deprecated calls.
-
 package workflow_test
 
 import (
@@ -126,6 +124,21 @@ func TestMistake_EndsTheAttempt(t *testing.T) {
 			x.completes("")
 			x.hasRun("corrected")
 		})
+		if name == "blocked_channel" { // a plain handler may block
+			continue
+		}
+		// A retry would repeat the handler's own I/O.
+		inBubble(t, name+"_fails_a_plain_job", func(x *fixture) {
+			stop := x.startPlain(sequence(step("before", works), m.program))
+			x.awaitEnd()
+			x.fails(work.FailureInvalidStep, x.markedLine(), m.advice)
+			stop()
+			x.hasRun("before")
+			x.must(x.continueJob(registry.Continuation{}))
+			x.servePlain(sequence(step("before", works), step("corrected", works)))
+			x.completes("")
+			x.hasRun("corrected")
+		})
 	}
 }
 
@@ -183,21 +196,6 @@ func TestMistake_FailsTheJob(t *testing.T) {
 			x.awaitEnd()
 			x.fails(work.FailureInvalidStep, x.markedLine(), m.advice)
 			x.hasRun("a")
-		})
-	}
-}
-
-func TestMistake_InPlainJob(t *testing.T) {
-	for name, m := range map[string]mistake{
-		"go":           {"work.HandleWorkflow", func(ctx context.Context, f *flow) { work.Go(ctx, f.here(), f.forbidden) }},
-		"with_timeout": {"work.HandleWorkflow", func(ctx context.Context, f *flow) { _, _ = work.WithTimeout(ctx, f.here(), "t", time.Second) }},
-	} {
-		inBubble(t, name, func(x *fixture) {
-			x.submit()
-			x.servePlain(m.program)
-			x.awaitEnd()
-			x.fails(work.FailureInvalidStep, x.markedLine(), m.advice)
-			x.hasRun("")
 		})
 	}
 }

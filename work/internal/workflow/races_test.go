@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// No trace of a plain job can decide these programs. Spec 9.16.
+// Only the stored order of their inputs can decide these programs.
 // Covers G14.
 func TestReplay_SeesWhatTheFirstRunSaw(t *testing.T) {
 	const tick = 4 * time.Millisecond

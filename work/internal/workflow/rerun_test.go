@@ -111,10 +111,10 @@ func TestRerun_Loop(t *testing.T) {
 		x.contains(x.continueJob(rerun("*")), "matches every failure")
 	})
 	inBubble(t, "plain_job", func(x *fixture) {
-		x.submit()
-		x.servePlain(loop)
-		x.fails("some_are_down")
-		x.contains(x.continueJob(rerun("pay-*")), "is not a workflow")
+		x.plain = true
+		x.failAndRepair(loop)
+		x.rerunsByForce("pay-1 pay-3", "pay-*")
+		x.completes("0 1 2 3 4")
 	})
 	inBubble(t, "at_most_once", func(x *fixture) {
 		x.failAndRepair(payroll(stepWith(work.StepOnce())))
