@@ -54,7 +54,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a wait that has lost a select takes a signal", problem: "a signal did not reach its caller",
-		file: "futures.go", anchor: "futures[first].observed = true",
+		file: "futures.go", anchor: "return first, nil",
 		code: `for _, f := range futures {
 			if !f.Done() {
 				w.startBranch(nil, nil, func() error { _, err := w.Select(w.root, f); return err }, func(error) {})
