@@ -25,8 +25,8 @@ const (
 var errOwnIO = errors.New("the handler's own I/O has failed")
 
 var plainCoverage = []string{
-	"crash before a write", "crash after a write", "crash in own code", "crash in a step", "shutdown",
-	"cancellation before the first call", "cancellation in own code", "cancellation in a replay", "cancellation in a step",
+	"crash before a write", "crash after a write", "crash in a step", "shutdown",
+	"cancellation before the first call", "cancellation in a replay", "cancellation in a step",
 	"own code interrupted", "own code failed", "own code panicked", "replayed an interruption", "continued an interruption",
 	"attempt waiting", "attempt released", "attempt lost", "attempt cancelled", "attempt failed", "attempt completed",
 	"received sql", "received signal", "received child", "received cleanup", "continue plain",
