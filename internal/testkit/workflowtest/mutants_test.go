@@ -124,7 +124,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a step starts before a write describes it", problem: "the last replay lacks an effect", plain: true,
-		file: "writes.go", anchor: "w.checkContexts()", code: "if len(records)+len(inputs) == 0 && !w.needsWrite() { return nil }",
+		file: "attempt.go", anchor: "if a.recordsStepsFirst() &&",
+		code: "if !a.cancellationIsDue() { for _, run := range plan.startable { a.launch(run) }; return nil }",
 	},
 	{
 		name: "own code is interrupted while a step is open", problem: missesResult, plain: true,
