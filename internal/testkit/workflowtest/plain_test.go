@@ -70,7 +70,7 @@ func selectedPlain(t *testing.T) selection {
 	return s
 }
 
-// plansAt returns the trials for one point. The last one of a plain job cancels the replay that follows.
+// plansAt returns the trials for one point. The last two of a plain job cancel the replay that follows.
 // A selection that skips points also skips trials.
 func (s selection) plansAt(point int, random *rand.Rand) []plan {
 	if !s.plain {
@@ -79,6 +79,7 @@ func (s selection) plansAt(point int, random *rand.Rand) []plan {
 	plans := []plan{
 		{point: choose(random, crash, crash, shutdown)},
 		{point: cancellation},
+		{point: crashAndCancellation},
 		{point: choose(random, crash, shutdown), point + 1 + random.IntN(3): cancellation},
 	}
 	if s.stride > 1 {

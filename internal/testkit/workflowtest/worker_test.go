@@ -25,6 +25,8 @@ const (
 	delay        fault = "delay"
 	shutdown     fault = "shutdown"
 	cancellation fault = "cancellation"
+	// crashAndCancellation makes the next replay begin with the request.
+	crashAndCancellation fault = "crash and cancellation"
 )
 
 var (
@@ -159,6 +161,9 @@ func (w *worker) strike(f fault) {
 	case delay:
 		time.Sleep(w.delay("outage", 4, 370, 3700))
 	case cancellation:
+		w.cancel()
+	case crashAndCancellation:
+		w.strike(crash)
 		w.cancel()
 	}
 }
