@@ -13,12 +13,12 @@ import (
 type future struct {
 	_ [0]func() // keeps Future incomparable, so that == does not become part of the API
 
-	// engine has created the future, and keeps its state in wait.
-	engine  engine
+	// run has created the future, whose state is in wait.
+	run     *Run
 	wait    *workflowFuture
 	childID string
 
-	// A future without an engine has failed with err, or is a group that has nothing to wait for.
+	// A future without a run has failed with err, or is a group that has nothing to wait for.
 	err        error
 	empty      bool
 	emptyValue any
@@ -26,25 +26,33 @@ type future struct {
 
 func (f *Future[T]) base() *future { return &f.future }
 
-func failedFuture[T any](err error) *Future[T] { return &Future[T]{future{err: err}} }
+// newFuture makes a call that returns a future.
+func newFuture[T any](ctx context.Context, run *Run, start func(h *workflowHost) future) *Future[T] {
+	f, err := makeCall(ctx, run, func(h *workflowHost) (future, error) { return start(h), nil })
+	if err != nil {
+		f = future{err: err}
+	}
+	return &Future[T]{f}
+}
 
 func (f *future) await(ctx context.Context) (any, error) {
 	switch {
-	case f.engine != nil:
-		return f.engine.await(ctx, f)
+	case f.run != nil:
+		value, err := makeCall(ctx, f.run, func(h *workflowHost) (any, error) { return h.await(ctx, f) })
+		return value, interrupted(f.run, cmp.Or(f.wait.awaited.Path(), "wait"), err)
 	case f.empty:
 		return f.emptyValue, nil
 	}
 	return nil, cmp.Or(f.err, present(ctx, "run", nil))
 }
 
-// membersOf returns the members of a group, which may be nil, and the first of their engines, or nil.
-func membersOf[F Awaitable](futures []F) (members []*future, first engine) {
+// membersOf returns the members of a group, which may be nil, and the first of their runs, or nil.
+func membersOf[F Awaitable](futures []F) (members []*future, first *Run) {
 	members = make([]*future, len(futures))
 	for i, f := range futures {
 		if rules.ValidatePresent("future", f) == nil {
 			members[i] = f.base()
-			first = cmp.Or(first, members[i].engine)
+			first = cmp.Or(first, members[i].run)
 		}
 	}
 	return members, first
@@ -59,8 +67,8 @@ func checkMembers(ctx context.Context, members []*future) error {
 	return nil
 }
 
-// groupWithoutEngine is for members that are all empty groups, or were created without a run.
-func groupWithoutEngine(ctx context.Context, members []*future) *future {
+// groupWithoutRun is for members that are all empty groups, or were created without a run.
+func groupWithoutRun(ctx context.Context, members []*future) *future {
 	if err := checkMembers(ctx, members); err != nil {
 		return &future{err: err}
 	}

@@ -53,20 +53,14 @@ func labelMap(labels []registry.Label) map[string]string {
 	return m
 }
 
-// endSpawns tells the hooks that children were registered, or with an error that they never will be.
-func (h *handlerRun) endSpawns(children []journal.Write, err error) {
-	for _, w := range children {
-		ends := h.submitEnds[w.Child.ID]
-		if ends == nil {
-			continue
-		}
-		delete(h.submitEnds, w.Child.ID)
-		var job Job
-		if err == nil {
-			job = jobOf(registry.ProcessRecord{ProcessRegistration: *w.Child, CreatedAtMs: w.Entry.AtMs})
-			job.State = registry.StateRunning
-		}
-		h.attempt.Journal.AfterUnlock(func() { ends.call(job, err) })
+// endSpawn tells the hooks that a child was registered.
+func (h *handlerRun) endSpawn(w journal.Write) {
+	ends := h.submitEnds[w.Child.ID]
+	delete(h.submitEnds, w.Child.ID)
+	if ends != nil {
+		job := jobOf(registry.ProcessRecord{ProcessRegistration: *w.Child, CreatedAtMs: w.Entry.AtMs})
+		job.State = registry.StateRunning
+		h.attempt.Journal.AfterUnlock(func() { ends.call(job, nil) })
 	}
 }
 

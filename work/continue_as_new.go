@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
+	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
 // ErrContinueAsNew matches the error of [ContinueAsNew], which middleware should not count as a failure.
@@ -37,15 +38,18 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
 	}
 	altered := valuecheck.AlterationOfInput(input) // which runs the handler's code, and so must not hold the lock
-	return run.attempt.engine.continueAsNew(ctx, text, altered)
+	_, err = makeCall(ctx, run, func(h *workflowHost) (any, error) {
+		if p, isPlain := run.attempt.engine.(*plainHost); isPlain && !workflow.InBranch() {
+			return nil, p.askToContinue(ctx, text, altered)
+		}
+		return nil, h.continueAsNew(ctx, text, altered)
+	})
+	return err
 }
 
 // ShouldContinueAsNew reports whether the job's journal has 1,000 finished steps and waits, or 2 MiB of
 // their values. It is a step with the given name, so that a replay gets the same answer, and its errors
 // are those of [Do]. Adding the call takes a new [HandlerVersion].
 func ShouldContinueAsNew(ctx context.Context, run *Run, name string) (bool, error) {
-	if err := present(ctx, "run", run); err != nil {
-		return false, err
-	}
-	return run.attempt.engine.shouldContinueAsNew(ctx, name)
+	return Do(ctx, run, name, func(context.Context) (bool, error) { return run.attempt.engine.host().journalIsLong(), nil })
 }

@@ -48,11 +48,8 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 //		return err
 //	}
 func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[time.Time] {
-	if err := present(ctx, "run", run); err != nil {
-		return failedFuture[time.Time](err)
-	}
 	start := &journal.Entry{Kind: journal.KindTimer, DelayMs: workflow.Milliseconds(d)}
-	return &Future[time.Time]{run.attempt.engine.timer(ctx, name, start)}
+	return newFuture[time.Time](ctx, run, func(h *workflowHost) future { return h.timer(ctx, name, start) })
 }
 
 // OnSignal starts a wait for a signal that is sent with [Signal]. When it is awaited, it takes the
@@ -62,8 +59,5 @@ func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[
 // loop can wait for its own "approve". A signal that does not decode into T is skipped, and shown
 // on the job as a warning.
 func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
-	if err := present(ctx, "run", run); err != nil {
-		return failedFuture[T](err)
-	}
-	return &Future[T]{run.attempt.engine.onSignal(ctx, name, reflect.TypeFor[T]())}
+	return newFuture[T](ctx, run, func(h *workflowHost) future { return h.onSignal(ctx, name, reflect.TypeFor[T]()) })
 }

@@ -57,10 +57,7 @@ func QuestionWith[T any](ctx context.Context, run *Run, name string, within time
 }
 
 func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt, answers answerCheck) *Future[T] {
-	if err := present(ctx, "run", run); err != nil {
-		return failedFuture[T](err)
-	}
-	return &Future[T]{run.attempt.engine.question(ctx, name, within, prompt, answers)}
+	return newFuture[T](ctx, run, func(h *workflowHost) future { return h.question(ctx, name, within, prompt, answers) })
 }
 
 // Answer replies to the [Question] with the given number. If it returns nil, this value is the

@@ -409,8 +409,6 @@ func Cancel(ctx context.Context, r registry.Registry, id, reason string) error {
 	return err
 }
 
-func durationOf(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
-
 // getJob reads a job, whose input or result may be a placeholder.
 func getJob(ctx context.Context, r registry.Registry, id string) (registry.ProcessRecord, error) {
 	return r.GetProcess(registry.WithoutLocks(registry.WithLargeValues(ctx)), id)

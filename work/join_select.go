@@ -34,11 +34,11 @@ func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 }
 
 func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) *Future[[]T] {
-	members, engine := membersOf(futures)
-	if engine != nil {
-		return &Future[[]T]{engine.join(ctx, kind, members, sliceOf[T])}
+	members, run := membersOf(futures)
+	if run != nil {
+		return newFuture[[]T](ctx, run, func(h *workflowHost) future { return h.join(ctx, kind, members, sliceOf[T]) })
 	}
-	group := groupWithoutEngine(ctx, members)
+	group := groupWithoutRun(ctx, members)
 	if group.empty && len(members) > 0 {
 		values := make([]any, len(members))
 		for i, member := range members {
@@ -66,10 +66,11 @@ func Select(ctx context.Context, futures ...Awaitable) (Awaitable, error) {
 		return nil, err
 	}
 	first := 0
-	if members, engine := membersOf(futures); engine != nil {
-		first, err = engine.selectFirst(ctx, members)
+	if members, run := membersOf(futures); run != nil {
+		first, err = makeCall(ctx, run, func(h *workflowHost) (int, error) { return h.selectFirst(ctx, members) })
+		err = interrupted(run, "select", err)
 	} else {
-		_, err = groupWithoutEngine(ctx, members).await(ctx)
+		_, err = groupWithoutRun(ctx, members).await(ctx)
 	}
 	if err != nil {
 		return nil, err

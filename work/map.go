@@ -28,13 +28,15 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 		return nil, Fail(FailureInvalidStep, fmt.Errorf("map %q has the limit %d: give at least 1", name, limit))
 	}
 	results := make([]R, len(items))
-	return results, run.attempt.engine.runMap(ctx, name, len(items), limit, func(i int) mapCall {
+	itemAt := func(i int) mapCall {
 		item := items[i]
 		return mapCall{item: item, run: func(ctx context.Context) (err error) {
 			results[i], err = fn(ctx, item)
 			return err
 		}}
-	})
+	}
+	_, err := makeCall(ctx, run, func(h *workflowHost) (any, error) { return nil, h.runMap(ctx, name, len(items), limit, itemAt) })
+	return results, err
 }
 
 // mapCall is the call of a map's function for one item.

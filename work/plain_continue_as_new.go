@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
-	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
 // continuation is the error with which a plain handler asks for a new generation.
@@ -22,30 +21,25 @@ type continuation struct {
 func (*continuation) Error() string { return ErrContinueAsNew.Error() }
 func (*continuation) Unwrap() error { return ErrContinueAsNew }
 
-func (p *plainHost) continueAsNew(ctx context.Context, input registry.JSON, altered *valuecheck.Alteration) error {
-	_, err := plainCall(p, ctx, func() (any, error) {
-		if workflow.InBranch() { // which may not
-			return nil, p.workflowHost.continueAsNew(ctx, input, altered)
+// askToContinue returns the request, which takes effect when the handler returns it.
+func (p *plainHost) askToContinue(ctx context.Context, input registry.JSON, altered *valuecheck.Alteration) error {
+	w, err := p.enterWorkflow(ctx)
+	if err != nil {
+		return err
+	}
+	if w.CancelReason() != nil {
+		if ctx.Err() == nil { // only a cleanup has a live context now
+			return cannotContinue("the job is canceled: leave the call out of its cleanup")
 		}
-		w, err := p.enterWorkflow(ctx)
-		if err != nil {
-			return nil, err
+		return ErrCancelRequested
+	}
+	return p.locked(func(*baseCall) error {
+		if err := p.tolerate("the next input", altered); err != nil {
+			return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
 		}
-		if w.CancelReason() != nil {
-			if ctx.Err() == nil { // only a cleanup has a live context now
-				return nil, cannotContinue("the job is canceled: leave the call out of its cleanup")
-			}
-			return nil, ErrCancelRequested
-		}
-		return nil, p.locked(func(*baseCall) error {
-			if err := p.tolerate("the next input", altered); err != nil {
-				return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
-			}
-			p.asked = &continuation{input, p.replay.LastReceipt()}
-			return p.asked
-		})
+		p.asked = &continuation{input, p.replay.LastReceipt()}
+		return p.asked
 	})
-	return err
 }
 
 func cannotContinue(problem string) error {

@@ -29,10 +29,7 @@ import (
 //	}
 //	hits, err := work.All(ctx, searches...)
 func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, opts ...Option) *Future[T] {
-	if err := present(ctx, "run", run); err != nil {
-		return failedFuture[T](err)
-	}
-	return &Future[T]{run.attempt.engine.spawn(ctx, name, kind, input, opts, reflect.TypeFor[T]())}
+	return newFuture[T](ctx, run, func(h *workflowHost) future { return h.spawn(ctx, name, kind, input, opts, reflect.TypeFor[T]()) })
 }
 
 // Detached makes a child of [Spawn] the root of a tree of its own. It keeps running when its parent

@@ -21,23 +21,23 @@ func (o *workerOptions) logEnvironment() {
 }
 
 // reportToChaos reports an event of the attempt to `holdfast break`, if that started this worker.
-func (a *attempt) reportToChaos(event probe.Event, step string, index int) {
+func (a *attempt) reportToChaos(event probe.Event, step string) {
 	if chaosURL := a.worker.chaosURL; chaosURL != "" {
-		probe.Send(chaosURL, probe.Report{Event: event, Job: a.Granted.ProcessID, FencingToken: a.Granted.FencingToken, Name: step, Index: index})
+		probe.Send(chaosURL, probe.Report{Event: event, Job: a.Granted.ProcessID, FencingToken: a.Granted.FencingToken, Name: step})
 	}
 }
 
 // reportHandlerToChaos reports the start of the handler, and returns a function that reports its return.
 func (a *attempt) reportHandlerToChaos() (returned func()) {
-	a.reportToChaos(probe.HandlerBegan, "", 0)
+	a.reportToChaos(probe.HandlerBegan, "")
 	lease := a.Lease.Context()
 	stop := context.AfterFunc(lease, func() {
 		if errors.Is(context.Cause(lease), client.ErrLeaseLost) {
-			a.reportToChaos(probe.LeaseLost, "", 0)
+			a.reportToChaos(probe.LeaseLost, "")
 		}
 	})
 	return func() {
 		stop()
-		a.reportToChaos(probe.HandlerReturned, "", 0)
+		a.reportToChaos(probe.HandlerReturned, "")
 	}
 }

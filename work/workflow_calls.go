@@ -199,14 +199,6 @@ func (h *workflowHost) branch(ctx context.Context, fn func() (any, error)) futur
 	return newWorkflowFuture(h, branch, func() (any, error) { return value, branch.Err })
 }
 
-func (h *workflowHost) withTimeout(ctx context.Context, name string, d time.Duration) (t timeout, err error) {
-	w, err := h.enterWorkflow(ctx)
-	if err == nil {
-		t.ctx, t.cancel = w.WithTimeout(ctx, scopeOf(ctx).path.Child(name), d)
-	}
-	return t, err
-}
-
 func (h *workflowHost) runMap(ctx context.Context, name string, count, limit int, itemAt func(int) mapCall) error {
 	w, err := h.enterWorkflow(ctx)
 	if err != nil {
@@ -243,13 +235,9 @@ func (h *workflowHost) continueAsNew(ctx context.Context, input registry.JSON, a
 	return w.ContinueAsNew(ctx, input)
 }
 
-func (h *workflowHost) shouldContinueAsNew(ctx context.Context, name string) (bool, error) {
-	return typed[bool](h.do(ctx, newStepCall(name, h.journalIsLong, nil)))
-}
-
-func (h *workflowHost) journalIsLong(context.Context) (bool, error) {
+func (h *workflowHost) journalIsLong() bool {
 	h = h.current()
 	h.attempt.Journal.Lock()
 	defer h.attempt.Journal.Unlock()
-	return h.loop.Journal.Long(), nil
+	return h.loop.Journal.Long()
 }

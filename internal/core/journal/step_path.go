@@ -59,28 +59,14 @@ func (p Path) Check() error {
 // awaitName, followed by a number from 2, names a wait for a child whose earlier waits were interrupted.
 const awaitName = reservedPrefix + "await "
 
-// NextAwait returns the path of the wait for a child that follows the interrupted one at p. Spec 9.15.
-func (p Path) NextAwait() Path {
-	child, n := p.splitAwait()
-	return child.Child(awaitName + strconv.FormatUint(n+1, 10))
-}
-
 // Awaited returns the path of the child that p waits for again, or else p.
 func (p Path) Awaited() Path {
-	child, _ := p.splitAwait()
-	return child
-}
-
-func (p Path) splitAwait() (child Path, n uint64) {
 	number, repeated := strings.CutPrefix(p.Name(), awaitName)
-	if !repeated || p.Parent() == "" {
-		return p, 1
-	}
 	n, err := strconv.ParseUint(number, 10, 32)
-	if err != nil || n < 2 {
-		return p, 1
+	if !repeated || p.Parent() == "" || err != nil || n < 2 {
+		return p
 	}
-	return p.Parent(), n
+	return p.Parent()
 }
 
 // Within reports whether the display form of a path is scope or lies inside it.

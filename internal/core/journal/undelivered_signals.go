@@ -48,16 +48,6 @@ func (j *Journal) UndeliveredUnder(fencingToken uint64) SignalSet {
 	return nil
 }
 
-// HasSubmitted reports whether one of the signals is from SignalOrRegister.
-func (j *Journal) HasSubmitted(signals SignalSet) bool {
-	for id := range signals.all {
-		if signal := j.Signal(id.name, id.n); signal != nil && signal.Submitted {
-			return true
-		}
-	}
-	return false
-}
-
 // undelivered combines the handler's report with those of its steps.
 func (j *Journal) undelivered(byHandler SignalSet) map[numbered]bool {
 	ids := make(map[numbered]bool)

@@ -76,8 +76,6 @@ type Attempt struct {
 
 	// outbox is nil until the handler writes to a stream.
 	outbox atomic.Pointer[outbox]
-	// The journal's lock guards lastPermitRun.
-	lastPermitRun uint64
 }
 
 // ID returns the ID of the job.

@@ -29,7 +29,6 @@ type Journal struct {
 	// Reads counts the reads that have started, and LastRead is the number of the latest that
 	// succeeded.
 	Reads, LastRead uint64
-	ReadAt          time.Time
 	writes          int
 	// reading admits one reader at a time. Unlike a mutex, a channel lets the fake clock of testing/synctest advance.
 	reading chan struct{}
@@ -37,8 +36,6 @@ type Journal struct {
 	// ClockMs is the latest known time on the cluster's clock, learned at clockAt.
 	ClockMs uint64
 	clockAt time.Time
-	// Progressed is set once the attempt has recorded an entry or passed a wait that has none.
-	Progressed bool
 	// warnings counts those of each code.
 	warnings map[string]int
 }
@@ -87,11 +84,6 @@ func (j *Journal) observeClock(ms uint64) {
 // NowMs estimates the cluster's clock from below, so that replaying a timer needs no call.
 func (j *Journal) NowMs() uint64 { return j.ClockMs + uint64(time.Since(j.clockAt).Milliseconds()) }
 
-// Until returns the time that is left before the cluster's clock reaches ms.
-func (j *Journal) Until(ms uint64) time.Duration {
-	return time.Duration(min(ms-min(ms, j.NowMs()), registry.MaxDelayMs)) * time.Millisecond
-}
-
 // Stale reports that others have appended events, such as a cancel request, between our own.
 func (j *Journal) Stale() bool { return len(j.ahead) > 0 && j.writes == 0 }
 
@@ -105,7 +97,7 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 		j.observeClock(a.Granted.ClaimedAtMs)
 		// The claim stands in for the first read, unless a watch would know more by now.
 		if a.EmptyLog && a.Shared.Clock()-a.Began < WatchDelay && len(journal.MissingEventTypes(&a.Process)) == 0 {
-			j.Reads, j.LastRead, j.ReadAt = 1, 1, time.Now()
+			j.Reads, j.LastRead = 1, 1
 		}
 	}
 	if j.LastRead >= number {
@@ -138,7 +130,7 @@ func (a *Attempt) ReadJournal(ctx context.Context, number uint64) error {
 		}
 		j.observeClock(info.ClockMs)
 		a.addEvents(events)
-		j.LastRead, j.ReadAt = j.Reads, time.Now()
+		j.LastRead = j.Reads
 		if first {
 			a.inherit(prefix, kept)
 		}

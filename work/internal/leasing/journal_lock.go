@@ -31,13 +31,6 @@ func (l *journalLock) AfterUnlock(f func()) {
 	l.deferred = append(l.deferred, f)
 }
 
-// FlushDeferred makes the deferred calls now, so that they do not use up the timeout of a step.
-func (j *Journal) FlushDeferred() {
-	if len(j.deferred) > 0 {
-		j.Unlocked(func() {})
-	}
-}
-
 // LogAfterUnlock logs a line about the job, for a caller that holds the journal's lock.
 func (a *Attempt) LogAfterUnlock(level slog.Level, message string, args ...any) {
 	args = append([]any{"job", a.Process.ID}, args...)

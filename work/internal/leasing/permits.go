@@ -14,8 +14,6 @@ type Meter struct {
 	registry.PermitRequest
 	Reported []registry.Amount
 	Settled  bool
-	// After is the last failure before the request. The step is no reaction to one during its wait.
-	After journal.Path
 }
 
 // Settlement returns what the run is charged.
@@ -40,19 +38,4 @@ func (a *Attempt) AcquirePermits(ctx context.Context, requests []registry.Permit
 		return err
 	})
 	return statuses, err
-}
-
-// Release ignores errors, because the end of the lease settles the permit at its estimate.
-func (a *Attempt) Release(ctx context.Context, m *Meter, settlement journal.Settlement) {
-	m.Settled = true
-	if settlement.Run == 0 {
-		settlement.Run = a.NextPermitRun()
-	}
-	_ = a.Append(ctx, journal.Release(journal.Path(m.Path), a.Granted.FencingToken, settlement))
-}
-
-// NextPermitRun numbers a request or a release.
-func (a *Attempt) NextPermitRun() uint64 {
-	a.lastPermitRun++
-	return a.lastPermitRun
 }

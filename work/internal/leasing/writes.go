@@ -84,7 +84,6 @@ func (a *Attempt) Append(ctx context.Context, entry *journal.Entry) error {
 // stored adds an entry that this attempt has written.
 func (j *Journal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	entry.Sequence, entry.AtMs = sequence, atMs
-	j.Progressed = j.Progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
 	j.observeClock(entry.AtMs)
 	if !j.learn(entry.Sequence) {
 		return
