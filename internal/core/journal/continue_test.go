@@ -120,7 +120,7 @@ func TestContinue_TellsAnUndoFromACleanupOnThePathOfSuccess(t *testing.T) {
 func TestContinueWithRepeatedWaits(t *testing.T) {
 	spawn := Entry{Kind: KindSpawn, Path: "ship", Child: "c"}
 	timeout := Entry{Kind: KindInterrupted, Path: "ship", Error: down, Deadline: true, Followed: true}
-	again := Path("ship").NextAwait()
+	again := Path("ship/work.await 2")
 	failure := Entry{Kind: KindFailure, Path: again, Child: "c", Error: down}
 	for name, c := range map[string]struct {
 		job  *registry.ProcessRecord

@@ -392,10 +392,10 @@ func (p workflowPlan) pendingOutcomes() (pending []*plannedEvent) {
 	return pending
 }
 
-// servesAnotherCall reports whether the entry is a result that never becomes an input: generated defaults,
-// or the sending of a question.
+// servesAnotherCall reports whether the entry is an outcome that never becomes an input: generated defaults,
+// that of an adopted group, or the sending of a question.
 func (p workflowPlan) servesAnotherCall(e *Entry) bool {
-	return e.HasDefaults() || e.Kind == KindResult && p.journal.Round(e.Path.Parent(), 1) != nil
+	return e.HasDefaults() || e.Path.IsGroup() || e.Kind == KindResult && p.journal.Round(e.Path.Parent(), 1) != nil
 }
 
 // discardCalls discards the calls at or inside a name, with the signals and answers that they have
