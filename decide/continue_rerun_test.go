@@ -63,7 +63,7 @@ func TestRerun_Rejections(t *testing.T) {
 		how  registry.Continuation
 		want string
 	}{
-		{"plain", rerunOf("pay"), "is not a workflow"},
+		{"plain", rerunOf("pay"), "--rerun does not apply"},
 		{"flow", rerunOf("pya 2"), `Recorded failures: "pay 2"`},
 		{"flow", rerunOf("pay 1"), "needs no repair, so leave it out. Otherwise, use --from 'pay 1'"},
 		{"flow", rerunOf("pay 2"), `add --force. --force would also reopen "work.timeout/t"`},

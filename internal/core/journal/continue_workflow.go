@@ -160,7 +160,7 @@ func (p workflowPlan) discard(job *registry.ProcessRecord, how registry.Continua
 		p.discardIf(v.discards)
 		p.UndoOnly = !how.Force && !v.exists() && p.undoesOwnError()
 		unsafe = cmp.Or(p.checkVerdict(v), p.checkPending())
-		if job.Runs.Workflow == "" && !p.previous.UndoOnly {
+		if resumesUndo := p.previous.UndoOnly && !v.exists(); job.Runs.Workflow == "" && !resumesUndo {
 			unsafe = p.checkUnrehearsed(job, unsafe)
 		}
 	default:
