@@ -239,7 +239,7 @@ func (p workflowPlan) markSpawnsAfter(input int) {
 	}
 }
 
-func (p workflowPlan) discardIf(unwanted func(*plannedEvent) bool) {
+func (p *Plan) discardIf(unwanted func(*plannedEvent) bool) {
 	for i := range p.events {
 		if unwanted(&p.events[i]) {
 			p.events[i].discarded = true
