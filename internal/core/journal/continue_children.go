@@ -29,15 +29,6 @@ func (p *Plan) latestOutcomes() map[Path]*plannedEvent {
 // childFailure reports whether the entry records the failure of a spawned child.
 func (e *Entry) childFailure() bool { return e.Kind == KindFailure && e.Child != "" }
 
-// truncated reports whether [Journal.Causes] may have left paths out of a list.
-func truncated(causes []Path) bool {
-	size := 0
-	for _, path := range causes {
-		size += len(path) + len(`"",`)
-	}
-	return size >= maxCausesBytes
-}
-
 // findChildFailure returns the index of the failure or interruption of the spawned child with this
 // name, or -1. Discarding the spawn instead would start this child and all later ones from scratch,
 // which is right only if the child has been deleted.
@@ -52,34 +43,6 @@ func (p *Plan) findChildFailure(name string) int {
 		}
 	}
 	return -1
-}
-
-// firstAfter returns the name of the first step or child that began after the failure at an index, or "".
-func (p *Plan) firstAfter(failure int) string {
-	outcomes := p.outcomes()
-	for _, event := range p.events[failure+1:] {
-		if event.Entry.Cleanup || event.after(outcomes) >= p.events[failure].Sequence {
-			return event.label()
-		}
-	}
-	return ""
-}
-
-// discardStaleGroups discards the outcomes of groups that rest on a discarded outcome, so that the
-// next generation decides them again. An inner group precedes the one around it.
-func (p *Plan) discardStaleGroups() {
-	outcomes := p.byPath(func(e *plannedEvent) bool { return e.Entry.place == keyOutcome }) // kept or not
-	childDiscarded := false
-	// A winner has no entry if another group implies its success.
-	gone := func(path Path) bool { return outcomes[path] != nil && outcomes[path].discarded }
-	for i := range p.events {
-		switch event, e := &p.events[i], p.events[i].Entry; {
-		case event.discarded:
-			childDiscarded = childDiscarded || e.childFailure()
-		case e.Kind == KindJoined || e.Kind == KindSelected:
-			event.discarded = gone(e.Winner) || slices.ContainsFunc(e.Causes, gone) || childDiscarded && truncated(e.Causes)
-		}
-	}
 }
 
 // SpawnedChild is a child with a spawn entry.
