@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -25,7 +26,11 @@ func failedOf(causes ...Path) *registry.ProcessRecord {
 
 func planOf(t *testing.T, job *registry.ProcessRecord, how registry.Continuation, entries ...Entry) *Plan {
 	t.Helper()
-	var events []*registry.ProcessEvent
+	return Continue(slices.Values(storedEvents(t, entries...)), job, how, 0, storedChildren{})
+}
+
+func storedEvents(t *testing.T, entries ...Entry) (events []*registry.ProcessEvent) {
+	t.Helper()
 	for i, entry := range entries {
 		request, err := entry.Request()
 		if err != nil {
@@ -37,7 +42,7 @@ func planOf(t *testing.T, job *registry.ProcessRecord, how registry.Continuation
 		}
 		events = append(events, event)
 	}
-	return Continue(slices.Values(events), job, how, 0, storedChildren{})
+	return events
 }
 
 func keptSequences(p *Plan) (sequences []uint64) {
@@ -259,5 +264,107 @@ func TestContinue_DoesNotCopyValues(t *testing.T) {
 	event := planOf(t, failedOf(), registry.Continuation{}, chargeStep).events[0]
 	if at := bytes.Index(event.Payload, null); &event.Entry.Value[0] != &event.Payload[at] {
 		t.Error("the plan holds a copy of the value")
+	}
+}
+
+// outcomeOf describes a plan by the events that it keeps, or by the calls that make it unsafe.
+func outcomeOf(p *Plan) string {
+	if p.Unsafe != nil {
+		return fmt.Sprintf("unsafe after %v, from %s", p.Unsafe.Later, p.Unsafe.From)
+	}
+	return fmt.Sprint("keeps ", keptSequences(p), p.FailedChildren)
+}
+
+// awaitedChild is what AwaitChild records of a child that has succeeded, or else was canceled.
+func awaitedChild(id string, succeeded bool) Entry {
+	output := registry.JSON(`{"type":"cancelled","message":""}`)
+	if succeeded {
+		output = registry.JSON(`{"type":"success","value":null}`)
+	}
+	return Entry{Kind: KindCounted, Name: rules.AwaitStep + id, N: 1, Value: output}
+}
+
+func TestContinue_WithoutTurns(t *testing.T) {
+	failure := func(path Path, causes ...Path) Entry {
+		return Entry{Kind: KindFailure, Path: path, Error: down, Causes: causes}
+	}
+	result := func(path, after Path) Entry { return Entry{Kind: KindResult, Path: path, Value: null, After: after} }
+	interrupted := func(path Path, followed bool) Entry {
+		return Entry{Kind: KindInterrupted, Path: path, Error: down, Followed: followed}
+	}
+	denied := func(path Path) Entry {
+		return Entry{Kind: KindFailure, Path: path, Error: &Error{Code: registry.FailureBudgetExhausted}}
+	}
+	counted := func(name, value string) Entry {
+		return Entry{Kind: KindCounted, Name: name, N: 1, Value: registry.JSON(value)}
+	}
+	retry := Entry{Kind: KindRetry, Path: "ship", N: 1, Error: down}
+	spawn, childFailed := Entry{Kind: KindSpawn, Path: "vm", Child: "c"}, Entry{Kind: KindFailure, Path: "vm", Child: "c", Error: down}
+	fallback := []Entry{failure("card"), result("wallet", "card")}
+	refunded := []Entry{chargeStep, failure("ship"), result("refund", "ship")}
+	for name, c := range map[string]struct {
+		cause   Path
+		how     registry.Continuation
+		entries []Entry
+		want    string
+	}{
+		"the innermost cause":                   {cause: "o", entries: []Entry{failure("card"), result("o/pack", ""), failure("o/ship"), failure("o", "o/ship")}, want: "keeps [1 2] []"},
+		"a step that the cause has interrupted": {cause: "ship", entries: []Entry{failure("ship"), interrupted("invoice", false)}, want: "keeps [] []"},
+		"the attempts of a step":                {cause: "ship", entries: []Entry{retry, failure("ship")}, want: "keeps [] []"},
+		"every denial of a budget":              {cause: "a", entries: []Entry{denied("a"), denied("b")}, want: "keeps [] []"},
+		"a refund":                              {cause: "ship", entries: refunded, want: "unsafe after [refund], from ship"},
+		"a refund without an entry":             {entries: []Entry{chargeStep, interrupted("ship", true)}, want: "unsafe after [], from ship"},
+		"from before a refund":                  {cause: "ship", how: registry.Continuation{From: "charge"}, entries: refunded, want: "keeps [] []"},
+		"from between a payment and its refund": {cause: "ship", how: registry.Continuation{From: "ship"}, entries: refunded, want: "unsafe after [refund], from "},
+		"from the end of a refund":              {cause: "ship", how: registry.Continuation{From: FromEnd}, entries: refunded, want: "keeps [1 3] []"},
+		"an unknown cause":                      {entries: fallback, want: "unsafe after [wallet], from card"},
+		"an unknown cause, with force":          {how: registry.Continuation{Force: true}, entries: fallback, want: "keeps [1 2] []"},
+		"from a step with only retries":         {how: registry.Continuation{From: "ship"}, entries: []Entry{chargeStep, retry}, want: "keeps [1] []"},
+		"from a failed child":                   {how: registry.Continuation{From: "vm"}, entries: []Entry{spawn, childFailed}, want: "keeps [1] [c]"},
+		"a select that the cause has won":       {cause: "vm", entries: []Entry{spawn, childFailed, {Kind: KindSelected, Path: "work.select", Winner: "vm"}}, want: "keeps [1] [c]"},
+		"an awaited child":                      {entries: []Entry{chargeStep, awaitedChild("c", false)}, want: "keeps [1] [c]"},
+		"an awaited child with a fallback":      {entries: []Entry{awaitedChild("c", false), chargeStep}, want: "keeps [1 2] []"},
+		"an expired question of Ask":            {entries: []Entry{counted(rules.QuestionStep+"ok?", "7"), counted(rules.AskedStep+"7", "0")}, want: "keeps [1] []"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := outcomeOf(planOf(t, failedOf(c.cause), c.how, c.entries...)); got != c.want {
+				t.Errorf("the plan %s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+func TestContinueFrom_NamesTheStepAfterAChildsFailure(t *testing.T) {
+	p := planOf(t, failedOf("vm"), registry.Continuation{From: "vm", Force: true},
+		Entry{Kind: KindSpawn, Path: "vm", Child: "c"},
+		Entry{Kind: KindFailure, Path: "vm", Child: "c", Error: down},
+		Entry{Kind: KindResult, Path: "destroy", Value: null, After: "vm"})
+	if p.AfterChild != "destroy" {
+		t.Errorf("the step is %q", p.AfterChild)
+	}
+}
+
+func TestContinueFrom_AnUnknownStep(t *testing.T) {
+	if !planOf(t, failedOf(), registry.Continuation{From: "ship"}, chargeStep).NoSuchStep {
+		t.Error("the step was found")
+	}
+}
+
+func TestContinue_LeavesTheChildrenOfAnInterruptedGroup(t *testing.T) {
+	p := planOf(t, failedOf(), registry.Continuation{From: FromEnd},
+		Entry{Kind: KindSpawn, Path: "vm", Child: "c"},
+		Entry{Kind: KindInterrupted, Path: "work.all vm", Error: down, Followed: true})
+	if !slices.Equal(p.Handled, []string{"c"}) || p.Spawned[0].Unread {
+		t.Errorf("the plan is %+v", p)
+	}
+}
+
+func TestContinue_ChildThatWasCanceledForItsParentKeepsItsFailures(t *testing.T) {
+	job := failedOf()
+	job.Runs.Cancellation = &registry.Cancellation{ByParent: true}
+	events := storedEvents(t, Entry{Kind: KindFailure, Path: "card", Error: down}, Entry{Kind: KindResult, Path: "wallet", Value: null, After: "card"})
+	events = append(events, &registry.ProcessEvent{Sequence: 3, EventType: registry.EventCancelRequested})
+	if got := outcomeOf(Continue(slices.Values(events), job, registry.Continuation{}, 0, storedChildren{})); got != "keeps [1 2] []" {
+		t.Errorf("the plan %s", got)
 	}
 }
