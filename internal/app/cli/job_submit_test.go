@@ -253,15 +253,16 @@ func TestJobSignalAndAnswer_ReachHandler(t *testing.T) {
 	paralleltest.Await(t)
 	s := newSite(t, 1)
 	w := work.NewWorker(s.client, work.WithLogger(nodetest.Logger(t)))
-	asked := make(chan uint64, 8)
+	// The questions are sent concurrently, so each has its own channel.
+	asked := [3]chan uint64{make(chan uint64, 8), make(chan uint64, 8), make(chan uint64, 8)}
 	work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (results []registry.JSON, err error) {
 		first, err := work.OnSignal[registry.JSON](ctx, run, "go").Await(ctx)
 		if err != nil {
 			return nil, err
 		}
 		var questions []*work.Future[registry.JSON]
-		for _, name := range []string{"a", "b", "c"} {
-			questions = append(questions, work.Question[registry.JSON](ctx, run, name, time.Hour, func(_ context.Context, n uint64) error { asked <- n; return nil }))
+		for i, name := range []string{"a", "b", "c"} {
+			questions = append(questions, work.Question[registry.JSON](ctx, run, name, time.Hour, func(_ context.Context, n uint64) error { asked[i] <- n; return nil }))
 		}
 		results = append(results, first)
 		for _, question := range questions {
@@ -292,7 +293,7 @@ func TestJobSignalAndAnswer_ReachHandler(t *testing.T) {
 	var numbers [3]uint64
 	for i := range numbers {
 		select {
-		case numbers[i] = <-asked:
+		case numbers[i] = <-asked[i]:
 		case <-ctx.Done():
 			t.Fatal("the job has not asked its questions")
 		}

@@ -56,7 +56,7 @@ func TestADivergedJobShowsWhatToDo(t *testing.T) {
 	})
 	s.submit(t, "renamed", "renamed")
 	b.open("process?id=renamed")
-	b.see("Recorded\ncharge", "In the replay\nthe end of the handler", "holdfast job release --lenient renamed")
+	b.see("Recorded\nstep 'charge'", "In the replay\nno further call", "holdfast job release --lenient renamed")
 
 	for i, message := range []string{
 		`the replay found the new call "pay", and the recorded call "charge" is missing: make the same calls in every run`,

@@ -10,6 +10,7 @@ import { failing, firstFew, hasTurns } from './words.js'
  * the Python SDK, its agents and the TypeScript SDK word it. For any other, the panel still has the message.
  */
 const wordings = [
+  /^expected (?<recorded>.+?)(?: in turn \d+)?, but found (?<made>.+?)\. [A-Z]/,
   /^the replay found (?<made>.+), and (?<recorded>.+) is missing: /,
   /^the replay (?<made>.+), but did not (?<recorded>.+) as recorded/,
   /^the replay (?<made>called .+) instead of (?<recorded>the recorded .+): if an agent/,
