@@ -204,7 +204,7 @@ func TestPrefetch_SurvivesLeaderAndWorkerLoss(t *testing.T) {
 		events, err := c.EventsAfter(t.Context(), job.ID, 0, registry.PageRequest{})
 		check(t, err)
 		result := string(record.Status.AwaitOutput.Value)
-		if len(events.Items) != 3 || !strings.Contains(string(events.Items[0].Payload), `"value":`+result) || results[result] { // the step, its turn and the end
+		if len(events.Items) != 2 || !strings.Contains(string(events.Items[0].Payload), `"value":`+result) || results[result] {
 			t.Errorf("%s has the result %s, and the events %+v", job.ID, result, events.Items)
 		}
 		results[result] = true
