@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file matches jobs with the handlers that a cluster would give them to. Spec 17.1.
@@ -50,6 +51,8 @@ func (h handlerSet) mismatch(r *recording) string {
 		return "a workflow would never get the job, which a plain handler has started: keep that handler until such jobs have finished"
 	case !found:
 		return fmt.Sprintf("the handler would never get the job, which has started as a %s workflow: keep that workflow until such jobs have finished", runs.Workflow)
+	case runs.Journal == registry.JournalTurns && runs.Language != handler.Language:
+		return fmt.Sprintf("the handler would never get the job, whose journal needs a %s worker later than 0.7.0: keep one until such jobs have finished", runs.Language)
 	}
 	if runs.HandlerVersion > handler.Version {
 		return fmt.Sprintf("the handler would never get the job, which has version %d: declare at least that", runs.HandlerVersion)

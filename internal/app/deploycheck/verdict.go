@@ -49,7 +49,7 @@ type recording struct {
 	called, optional map[journal.Path]bool
 	// took is the longest that a run of the handler needed to reach a recorded call.
 	took time.Duration
-	// hasTurns means that a workflow has recorded calls, which need not have entries.
+	// hasTurns means that a write has recorded calls, which need not have entries.
 	hasTurns bool
 }
 
@@ -98,6 +98,11 @@ func (r *recording) isReplayed() bool {
 
 func (r *recording) canceled() bool { return rehearsal.Reopened(r.Record).Runs.Cancellation != nil }
 
+// cleansUp tells the cleanup of a canceled job from a cleanup block on its successful path.
+func (r *recording) cleansUp(e *journal.Entry) bool {
+	return e.Cleanup && e.AtMs >= r.Record.Runs.Cancellation.AtMs
+}
+
 // judge returns the verdict on a replay, and its reason.
 func (r *recording) judge(seen *rehearsal.Observation) (Verdict, string) {
 	if seen.Failure == nil && !seen.Stopped && !seen.Returned {
@@ -110,16 +115,15 @@ func (r *recording) judge(seen *rehearsal.Observation) (Verdict, string) {
 	}
 	required := missed
 	if r.canceled() { // a canceled handler may go straight to its cleanup
-		required = slices.DeleteFunc(slices.Clone(missed), func(e *journal.Entry) bool { return !e.Cleanup })
+		required = slices.DeleteFunc(slices.Clone(missed), func(e *journal.Entry) bool { return !r.cleansUp(e) })
 	}
 	if !rules.Strict(&r.Record) { // and a lenient one is canceled from the start
 		missed = required
 	}
 	added := slices.DeleteFunc(slices.Clone(seen.Pending), func(path journal.Path) bool { return r.knows(path) || slices.Contains(open, path) })
-	mayBeInside := seen.InCountedStep && !slices.ContainsFunc(required, func(e *journal.Entry) bool { return !isCountedWait(e.Path) })
 	const advice = "it was renamed or added, so restore the name, or branch on the handler's version"
 	switch {
-	case len(added) > 0 && len(required) > 0 && !mayBeInside:
+	case len(added) > 0 && len(required) > 0:
 		return Repeats, fmt.Sprintf("%s would run before the handler reaches the recorded %s: %s", list(added), list(pathsOf(required)), advice)
 	case len(added) > 0 && r.Record.Status.State == registry.StateCompleted && !seen.Returned:
 		return Repeats, fmt.Sprintf("%s would run, although the job has completed without it: %s", list(added), advice)
@@ -144,7 +148,7 @@ func (r *recording) judgeFailure(failure *rehearsal.Failure, missed []*journal.E
 	}
 	reason := failure.Code + ": " + failure.Message
 	switch failure.Code {
-	case rules.FailureReplayDiverged:
+	case rules.FailureReplayDiverged, rules.FailureJournalOutdated:
 		return Diverges, failure.Message
 	case rules.FailureStepChanged, rules.FailureInvalidStep, rules.FailureNotDeterministic:
 		return Fails, reason
@@ -154,7 +158,7 @@ func (r *recording) judgeFailure(failure *rehearsal.Failure, missed []*journal.E
 	if strings.Contains(failure.Message, rules.CheckRejection) {
 		return Unchecked, "the handler uses the cluster outside of a step: " + failure.Message
 	}
-	if r.canceled() && !slices.ContainsFunc(missed, func(e *journal.Entry) bool { return e.Cleanup }) && failure.Code != rules.FailurePanic {
+	if r.canceled() && !slices.ContainsFunc(missed, r.cleansUp) && failure.Code != rules.FailurePanic {
 		return "", ""
 	}
 	passesOnRecordedFailure := len(failure.Causes) > 0 && r.Record.Status.State != registry.StateCompleted
@@ -171,13 +175,7 @@ func (r *recording) knows(path journal.Path) bool {
 }
 
 func (r *recording) isInternal(path journal.Path) bool {
-	return strings.HasPrefix(path.Name(), "work.") && !isCountedWait(path) || r.index.Round(path.Parent(), 1) != nil
-}
-
-// isCountedWait reports whether a path is that of a deprecated Sleep or Ask, for which no other entry stands.
-func isCountedWait(path journal.Path) bool {
-	name := path.String()
-	return name == journal.SleepStep || strings.HasPrefix(name, rules.QuestionStep)
+	return strings.HasPrefix(path.Name(), "work.") || r.index.Round(path.Parent(), 1) != nil
 }
 
 // unfinishedSteps returns the pending steps that have recorded calls inside.

@@ -58,6 +58,7 @@ func TestRun_MatchesTheSortOfHandler(t *testing.T) {
 		"no workflow":          {started, false, `{"kind": "k", "version": 2}`, "", TooOld},
 		"no plain handler":     {registry.ProcessRuns{Attempts: 1}, false, workflow, "", TooOld},
 		"an old plain handler": {registry.ProcessRuns{Attempts: 1, HandlerVersion: 2}, false, plain + "," + workflow, "", TooOld},
+		"an older engine":      {registry.ProcessRuns{Attempts: 1, Language: "go", Journal: registry.JournalTurns}, false, plain, "", TooOld},
 		"a new job":            {registry.ProcessRuns{}, false, workflow, "", Skipped},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -25,6 +25,8 @@ type Handler struct {
 	Checkable bool   `json:"checkable"`
 	// Workflow is the language of a workflow, and empty for a plain handler. A kind can have both.
 	Workflow string `json:"workflow,omitempty"`
+	// Language is that of a plain handler that records turns.
+	Language string `json:"language,omitempty"`
 }
 
 // Poll is the request of PollHistory, which Go workers make instead of PollJobs.
@@ -52,11 +54,10 @@ type Observation struct {
 	Renamed string `json:"renamed"`
 
 	// An SDK omits the other fields, because the endpoint has seen them in AdvanceJobs and FinishJobs.
+	// A Go worker sends only Failure of them, unless it is of 0.7.0.
 
 	// Pending has its calls without an outcome, which a real attempt would run, start or await.
 	Pending []journal.Path `json:"pending"`
-	// InCountedStep means that one of those is a deprecated Step. The journal does not say which calls are inside it.
-	InCountedStep bool `json:"in_counted_step"`
 	// Returned means that it has succeeded, or continued as new.
 	Returned bool     `json:"returned"`
 	Failure  *Failure `json:"failure"`
