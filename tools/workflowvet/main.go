@@ -20,7 +20,7 @@ import (
 const holdfast = "github.com/holdfast-registry/holdfast/"
 
 var (
-	durableCall = regexp.MustCompile(holdfast + `work(/worksql|\.Future.*)?\.(Do|DoPgx|Go|Map|Timer|OnSignal|Question|QuestionWith|Spawn|Await|All|Select|WithTimeout)$`)
+	durableCall = regexp.MustCompile(holdfast + `work(/worksql|\.Future.*)?\.(Do|DoPgx|Go|Map|Timer|OnSignal|Question|QuestionWith|Spawn|Await|AwaitChild|AwaitChildren|All|Select|WithTimeout)$`)
 	startsStep  = regexp.MustCompile(holdfast + `work(/worksql)?\.(Do|DoPgx|Question)$`)
 	logging     = regexp.MustCompile(`^(\(\*)?log(/slog)?\.`)
 	mapIterator = regexp.MustCompile(`^maps\.(All|Keys|Values)$`)

@@ -56,6 +56,9 @@ func (s shop) wrong(ctx context.Context, run *work.Run, items map[string]int) (a
 	for _, future := range map[int]*work.Future[int]{} { // want the order of a map
 		future.Await(ctx)
 	}
+	for id := range items { // want the order of a map
+		work.AwaitChild[int](ctx, run, id)
+	}
 	s.clock()
 	recurse(3, func() { rand.N(3) })                                        // want random numbers
 	cryptorand.Text()                                                       // want random numbers
