@@ -18,7 +18,7 @@ var errMissed = fmt.Errorf("%w: a mutant was not caught", errViolated)
 
 func mutantsCommand() *cobra.Command {
 	var only string
-	var quick, fast, rules, replay bool
+	var quick, fast, rules bool
 	options := mutants.Options{}
 	var help strings.Builder
 	for _, m := range append(mutants.All(), mutants.Rules()...) {
@@ -33,8 +33,7 @@ inconclusive.
 
 With --control, the same runs use unmodified builds and must find nothing. With
 --fast, no cluster is started: Go tests run against each mutant, and the failing
-ones are listed. Mutants of the journal's rules have only Go tests; see --rules
-and --replay.
+ones are listed. Mutants of the journal's rules have only Go tests; see --rules.
 
 Mutants:
 ` + help.String(),
@@ -49,9 +48,8 @@ Mutants:
 	flags.BoolVar(&options.Control, "control", false, "run without mutations; any violation is a failure")
 	flags.BoolVar(&fast, "fast", false, "run the Go tests in and near the edited package instead of a cluster")
 	flags.BoolVar(&rules, "rules", false, "run the mutants that need no cluster, each with the test that must catch it")
-	flags.BoolVar(&replay, "replay", false, "run the replay property test against the mutants of the replay's rules")
-	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules", "replay")
-	cmd.MarkFlagsMutuallyExclusive("quick", "rules", "replay")
+	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules")
+	cmd.MarkFlagsMutuallyExclusive("quick", "rules")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		chosen, err := mutants.Choose(only, quick)
 		if err != nil {
@@ -60,20 +58,14 @@ Mutants:
 		if rules && only == "" {
 			chosen = mutants.Rules()
 		}
-		if replay && only == "" {
-			chosen = slices.DeleteFunc(mutants.Rules(), func(m mutants.Mutant) bool { return m.Construct == "" })
-		}
-		if i := slices.IndexFunc(chosen, func(m mutants.Mutant) bool { return m.CaughtBy != "" }); i >= 0 && !fast && !rules && !replay {
+		if i := slices.IndexFunc(chosen, func(m mutants.Mutant) bool { return m.CaughtBy != "" }); i >= 0 && !fast && !rules {
 			return fmt.Errorf("mutant %s has no cluster run: add --rules", chosen[i].Name)
 		}
 		if options.Dir, err = os.MkdirTemp("", "holdfast-mutants-"); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(options.Dir)) }()
-		switch {
-		case replay:
-			return test(cmd, chosen, func(m mutants.Mutant) (string, error) { return m.Replay(cmd.Context(), options) })
-		case fast || rules:
+		if fast || rules {
 			return test(cmd, chosen, func(m mutants.Mutant) (string, error) {
 				red, err := m.Test(cmd.Context(), options.Dir)
 				return strings.Join(red, ", "), err

@@ -43,7 +43,7 @@ func (w *workers) judge(j *history.Job) {
 		w.judgeEnd(j, m.plan, attempts)
 	}
 	for i, a := range attempts {
-		if i > 0 && a.Pass == 0 {
+		if i > 0 {
 			m.follows(attempts[i-1], a)
 		}
 		m.acts(a)
@@ -115,11 +115,11 @@ func (m *jobModel) isRight(i int, got string, a history.Attempt) {
 		if stored := count(m.steps, got); stored != 1 || !slices.Contains(m.effects(i), got) {
 			m.violated(StepsAreKept, a.ReturnNs, "action %d has the result %q, which is in the log %d times; its side effects: %q; %+v", i, got, stored, m.effects(i), a)
 		}
-	case m.plan.Does(i, history.WaitFor), m.plan.Does(i, history.NestedSignal):
-		if n := count(m.plan.Acts[:i], history.WaitFor) + count(m.plan.Acts[:i], history.NestedSignal); n >= len(m.signals) || got != m.signals[n] {
+	case m.plan.Does(i, history.WaitFor), m.plan.Does(i, history.SignalBranch):
+		if n := count(m.plan.Acts[:i], history.WaitFor) + count(m.plan.Acts[:i], history.SignalBranch); n >= len(m.signals) || got != m.signals[n] {
 			m.violated(SignalsArrive, a.ReturnNs, "action %d got %q; the signals were %q; %+v", i, got, m.signals, a)
 		}
-	case m.plan.Asks(i):
+	case m.plan.Does(i, history.Question):
 		m.isAnswer(i, got, a)
 	case m.plan.Does(i, history.Children):
 		var values []string

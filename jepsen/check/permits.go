@@ -52,8 +52,7 @@ func (m *permitModel) violated(sentence Sentence, atNs int64, format string, arg
 	}
 }
 
-// checkSlots counts the calls that overlap while their leases are trusted. A step makes its call
-// before its inner steps begin, so a slot that is lent is never counted twice.
+// checkSlots counts the calls that overlap while their leases are trusted.
 func (m *permitModel) checkSlots() {
 	var running []history.ProviderCall
 	for _, c := range m.Calls {

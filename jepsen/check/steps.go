@@ -58,7 +58,7 @@ func recordedOutcomes(j *history.Job) (outcomes []history.StepOutcome) {
 		switch err := json.Unmarshal(e.Payload, &entry); {
 		case err != nil || e.EventType != work.EventStep:
 		case entry.Kind == "result":
-			outcomes = append(outcomes, history.StepOutcome{Step: entry.Name, Run: entry.Value.Run, Value: entry.Value.Value})
+			outcomes = append(outcomes, history.StepOutcome{Step: entry.Name, Run: entry.Value.Run})
 		case entry.Kind == "failure":
 			outcomes = append(outcomes, history.StepOutcome{Step: entry.Name, Run: entry.Error.Message, Code: entry.Error.Code})
 		}

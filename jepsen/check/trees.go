@@ -17,7 +17,7 @@ const maxLateSteps = 50
 // trees has the jobs of all trees, as they were last read, and the attempts at them. Spec A34, 9.9.
 type trees struct {
 	jobs map[string]history.TreeJob
-	// attempts are in the order of their tokens and passes.
+	// attempts are in the order of their tokens.
 	attempts []history.TreeAttempt
 	found    []Violation
 }
@@ -27,7 +27,7 @@ func checkTrees(v *view) (violations []Violation, checked, _ string) {
 		return nil, "nothing: no tree was submitted", ""
 	}
 	c := &trees{jobs: make(map[string]history.TreeJob), attempts: slices.SortedFunc(slices.Values(v.TreeAttempts), func(a, b history.TreeAttempt) int {
-		return cmp.Or(cmp.Compare(a.Token, b.Token), cmp.Compare(a.Pass, b.Pass))
+		return cmp.Compare(a.Token, b.Token)
 	})}
 	for _, t := range v.Trees {
 		for _, j := range t.Jobs {
@@ -67,10 +67,7 @@ func (c *trees) checkIdentities(all []history.Tree) {
 		parent, name string
 		epoch        uint64
 	}
-	ids, places, stale := make(map[name]string), make(map[string]history.TreePlace), make(map[uint64]bool)
-	for _, a := range c.attempts {
-		stale[a.Token] = stale[a.Token] || a.Stale
-	}
+	ids, places := make(map[name]string), make(map[string]history.TreePlace)
 	add := func(id string, place history.TreePlace, atNs int64) {
 		if _, known := places[id]; known || place.Parent == "" {
 			return
@@ -80,12 +77,12 @@ func (c *trees) checkIdentities(all []history.Tree) {
 			c.violated(OneChildAName, atNs, "both %s and %s are %s", other, id, jsonText(place))
 		}
 		ids[key], places[id] = id, place
-		if stale[place.SpawnToken] {
-			c.violated(StaleSpawnsNothing, atNs, "%s was spawned under a released lease: %s", id, jsonText(place))
-		}
 	}
 	for _, a := range c.attempts {
 		add(a.Job, a.TreePlace, a.BeganNs)
+		if a.StaleStored {
+			c.violated(StaleSpawnsNothing, a.BeganNs, "children were spawned under a released lease: %s", jsonText(a))
+		}
 	}
 	for _, t := range all {
 		for _, j := range t.Jobs {

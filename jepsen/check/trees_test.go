@@ -33,10 +33,10 @@ func treeHistory() *history.History {
 		})
 	}
 	add("root", history.TreePlace{CleansUp: true}, 10, 200, registry.StateCancelled, &registry.Cancellation{AtMs: 100})
-	add("child", history.TreePlace{Parent: "root", SpawnToken: 10}, 20, 110, registry.StateCancelled, &registry.Cancellation{AtMs: 110, ByParent: true})
-	add("grandchild", history.TreePlace{Parent: "child", SpawnToken: 20, Limited: true}, 30, 130, registry.StateCancelled, &registry.Cancellation{AtMs: 120, ByParent: true})
-	add("failed", history.TreePlace{Parent: "root", SpawnToken: 10, Limited: true}, 31, 40, registry.StateFailed, nil)
-	add("fallback", history.TreePlace{Parent: "root", SpawnToken: 10, Limited: true, Replaces: "failed"}, 50, 60, registry.StateCompleted, nil)
+	add("child", history.TreePlace{Parent: "root"}, 20, 110, registry.StateCancelled, &registry.Cancellation{AtMs: 110, ByParent: true})
+	add("grandchild", history.TreePlace{Parent: "child", Limited: true}, 30, 130, registry.StateCancelled, &registry.Cancellation{AtMs: 120, ByParent: true})
+	add("failed", history.TreePlace{Parent: "root", Limited: true}, 31, 40, registry.StateFailed, nil)
+	add("fallback", history.TreePlace{Parent: "root", Limited: true, Replaces: "failed"}, 50, 60, registry.StateCompleted, nil)
 	add("undo", history.TreePlace{Parent: "root", Undoes: true}, 150, 160, registry.StateCompleted, nil)
 	tree.Jobs[treeRoot].Descendants = registry.TreeCounts{Completed: 2, Failed: 1, Cancelled: 2}
 	h.TreeAttempts[treeRoot].Suspended = true
@@ -75,7 +75,7 @@ func TestWhatWentWrongInATreeIsFound(t *testing.T) {
 		{"nothing is wrong", func() {}, ""},
 		{"a name has two children", func() { twin(0) }, OneChildAName},
 		{"a name has a child in each of two epochs", func() { twin(7) }, ""},
-		{"a stale attempt spawned a child", func() { attempt(treeChild).Stale = true }, StaleSpawnsNothing},
+		{"a stale attempt spawned a child", func() { attempt(treeChild).StaleStored = true }, StaleSpawnsNothing},
 		{"a stale attempt spawned nothing", func() { attempt(treeFailed).Stale = true }, ""},
 		{"a parent got another child's result", func() { attempt(treeCleanup).Results["fallback"] = "undo" }, ChildrenAwaited},
 		{"a grandchild started before the cancellation had reached its parent", func() { attempt(treeGrandchild).ClaimedMs = 101 }, NothingStartsBelow},

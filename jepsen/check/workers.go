@@ -13,7 +13,7 @@ import (
 
 // workers has the history of the workers of package work, by job.
 type workers struct {
-	// attempts at each job are in the order of their tokens and passes.
+	// attempts at each job are in the order of their tokens.
 	attempts map[string][]history.Attempt
 	clicks   map[string][]history.Click
 	jobs     map[string]*history.Job
@@ -57,7 +57,7 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 	w.judgeSchedule(v)
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
 		slices.SortFunc(w.attempts[id], func(a, b history.Attempt) int {
-			return cmp.Or(cmp.Compare(a.Token, b.Token), cmp.Compare(a.Pass, b.Pass))
+			return cmp.Or(cmp.Compare(a.Token, b.Token), cmp.Compare(a.BeganNs, b.BeganNs))
 		})
 		w.judge(w.jobs[id])
 	}
@@ -67,15 +67,11 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 			well++
 		}
 	}
-	repeated := 0
-	for _, a := range v.Attempts {
-		repeated += min(1, a.Pass)
-	}
 	if len(v.Jobs) == 0 && len(v.Attempts) == 0 {
 		return w.found, fmt.Sprintf("%d workers, %d of them fault-free", len(v.Lives), well), ""
 	}
-	return w.found, fmt.Sprintf("%d attempts and %d further passes of %d jobs with %d named steps, on %d workers, %d of them fault-free",
-		len(v.Attempts)-repeated, repeated, len(v.Jobs), len(w.keyOwners), len(v.Lives), well), ""
+	return w.found, fmt.Sprintf("%d attempts of %d jobs with %d named steps, on %d workers, %d of them fault-free",
+		len(v.Attempts), len(v.Jobs), len(w.keyOwners), len(v.Lives), well), ""
 }
 
 func (w *workers) violated(sentence Sentence, atNs int64, format string, args ...any) {
@@ -95,10 +91,8 @@ func (w *workers) undisturbed(worker string) bool {
 func (w *workers) judgeLeases(runs registry.ProcessRuns, attempts []history.Attempt) {
 	for _, lease := range runs.PastLeases {
 		var a history.Attempt
-		for _, pass := range attempts {
-			if pass.Token == lease.FencingToken {
-				a = pass // the last pass decides how the attempt ends
-			}
+		if i := slices.IndexFunc(attempts, func(a history.Attempt) bool { return a.Token == lease.FencingToken }); i >= 0 {
+			a = attempts[i]
 		}
 		life, well := w.lives[lease.OwnerID], w.undisturbed(lease.OwnerID)
 		switch lease.Code {

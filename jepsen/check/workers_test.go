@@ -32,7 +32,7 @@ func workHistory() *history.History {
 		{ID: "tick-0", TimeMs: 1000},
 		workJob("tick-1", `{}`, 1, lease("well", 1, "")),
 		workJob("tick-2", `{}`, 2, lease("well", 2, "")),
-		workJob("plan", `{"acts":["step","wait for","ask"]}`, 6,
+		workJob("plan", `{"acts":["step","wait for","question"]}`, 6,
 			lease("well", 3, ""), lease("killed", 4, registry.FailureHolderDied), lease("well", 5, "busy"), lease("well", 6, "")),
 	}
 	h.Jobs[1].TimeMs, h.Jobs[2].TimeMs = 2000, 3000

@@ -10,6 +10,10 @@ type Transaction struct {
 	RollBack bool `json:"roll_back"`
 }
 
+// The kinds of transfers. Go has its own, because a job that has not begun goes to no worker of the
+// SDKs while a Go worker handles its kind.
+const GoTransfer, SDKTransfer = "transfer-go", "transfer"
+
 // Transfer is the input of a job of the bank, and a row of its table transfers.
 type Transfer struct {
 	Name        string `json:"name"`
@@ -17,6 +21,8 @@ type Transfer struct {
 	Source      int    `json:"source"`
 	Target      int    `json:"target"`
 	Amount      int    `json:"amount"`
+	// Kind is that of the job, whichever teller submits it.
+	Kind string `json:"kind"`
 	// Serial is the job's serial key, or empty.
 	Serial string `json:"serial"`
 	// Signals follow the submit. The handler waits for them, and notes them in the debit.

@@ -53,12 +53,11 @@ type MeteredPlan struct {
 	Children []MeteredPlan `json:"children,omitempty"`
 }
 
-// MeteredStep is a step that calls a provider, and then runs its inner steps in parallel.
+// MeteredStep is a step that calls a provider.
 type MeteredStep struct {
-	Keys     []string      `json:"keys,omitempty"`
-	Estimate uint64        `json:"estimate"`
-	Once     bool          `json:"once,omitempty"`
-	Inner    []MeteredStep `json:"inner,omitempty"`
+	Keys     []string `json:"keys,omitempty"`
+	Estimate uint64   `json:"estimate"`
+	Once     bool     `json:"once,omitempty"`
 }
 
 // ProviderCall is the effect of one run of a [MeteredStep], counted outside the cluster.
@@ -94,7 +93,7 @@ type Denial struct {
 	Step    string   `json:"step"`
 	Code    string   `json:"code"`
 	Budgets []string `json:"budgets"`
-	// Needed is the sum of its estimate and those of the steps around it.
+	// Needed is its estimate.
 	Needed uint64 `json:"needed"`
 	AtNs   int64  `json:"at_ns"`
 }

@@ -21,10 +21,9 @@ type TreePlace struct {
 	Root   string `json:"root,omitempty"`
 	Parent string `json:"parent,omitempty"`
 	Name   string `json:"name,omitempty"`
-	// Epoch is the parent's, and SpawnToken the fencing token of the attempt that spawned the job.
-	Epoch      uint64 `json:"epoch,omitempty"`
-	SpawnToken uint64 `json:"spawn_token,omitempty"`
-	Detached   bool   `json:"detached,omitempty"`
+	// Epoch is the parent's.
+	Epoch    uint64 `json:"epoch,omitempty"`
+	Detached bool   `json:"detached,omitempty"`
 	// Limited puts the job under a limit of [TreeSlots].
 	Limited bool `json:"limited,omitempty"`
 	// CleansUp gives the job [CleanupTime] after a cancellation, in which it spawns an Undoes child.
@@ -75,9 +74,8 @@ type TreeAttempt struct {
 	Job    string `json:"job"`
 	Worker string `json:"worker"`
 	Life   uint64 `json:"life"`
-	// Token and Pass are as in [Attempt].
+	// Token is the fencing token of its lease.
 	Token uint64 `json:"token"`
-	Pass  int    `json:"pass,omitempty"`
 	// ClaimedMs is the time of the dispatch on the cluster's clock. Told means that the job had been
 	// canceled by then, according to the record that came with the lease.
 	ClaimedMs uint64 `json:"claimed_ms"`
@@ -89,8 +87,10 @@ type TreeAttempt struct {
 	EffectsNs []int64 `json:"effects_ns,omitempty"`
 	// Results are those of its children by name. A job's result is its ID.
 	Results map[string]string `json:"results,omitempty"`
-	// Stale means that its lease was released just before its first batch was sent.
-	Stale bool `json:"stale,omitempty"`
+	// Stale means that its lease was released just before it sent its first children.
+	// StaleStored means that the cluster accepted them all the same.
+	Stale       bool `json:"stale,omitempty"`
+	StaleStored bool `json:"stale_stored,omitempty"`
 	// Suspended means that the handler returned work.ErrWaiting.
 	Suspended bool `json:"suspended,omitempty"`
 }

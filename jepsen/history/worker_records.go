@@ -31,11 +31,11 @@ const (
 	Step Act = "step"
 	// Unkept is a step with a result that cannot be kept. It ends its job.
 	Unkept Act = "unkept"
-	// WaitFor waits for the next signal, Ask for the answer to a question, Sleep for
+	// WaitFor waits for the next signal, Question for the answer to one, Sleep for
 	// a time, and Children for two jobs that it submits. PutOff submits two that nobody
 	// may do.
 	WaitFor  Act = "wait for"
-	Ask      Act = "ask"
+	Question Act = "question"
 	Sleep    Act = "sleep"
 	Children Act = "children"
 	PutOff   Act = "put off"
@@ -43,41 +43,35 @@ const (
 	LongSleep Act = "long sleep"
 	// Call fails with the code ProviderDown during an outage of the provider.
 	Call Act = "call"
-)
-
-// The acts that use work.Do and the named waits. Those above use the deprecated calls.
-const (
 	// Retried is a step that fails, panics or snoozes a few times before it succeeds.
 	Retried Act = "retried"
 	// Fallback is a step that may fail for good, and a second step that runs if it has.
 	Fallback Act = "fallback"
 	// Loop runs a step of one name for several items, each in its own scope. Any may fail for good.
 	Loop Act = "loop"
-	// NestedTimer and NestedSignal are retried steps with two steps and a wait inside.
-	NestedTimer  Act = "nested timer"
-	NestedSignal Act = "nested signal"
-	// Parallel runs steps in goroutines while the handler waits for a timer.
+	// Timeout is a retried step and a timer under a durable timeout, which often fires.
+	Timeout Act = "timeout"
+	// SignalBranch is a retried step, while a branch waits for the next signal.
+	SignalBranch Act = "signal branch"
+	// Parallel runs steps in branches beside a timer, and Mapped in the items of a map. The result
+	// of both is the order in which their calls have returned.
 	Parallel Act = "parallel"
-	// Question is Ask with work.Question.
-	Question Act = "question"
+	Mapped   Act = "mapped"
 	// DoCall is Call inside a step, so that the job's failure has a recorded cause.
 	DoCall Act = "do call"
 )
 
 // TakesSignal reports whether the act takes one signal.
-func (a Act) TakesSignal() bool { return a == WaitFor || a == NestedSignal }
+func (a Act) TakesSignal() bool { return a == WaitFor || a == SignalBranch }
 
 // RecordsFailure reports whether the handler may proceed after a recorded failure in the act.
-func (a Act) RecordsFailure() bool { return a == Fallback || a == Loop }
+func (a Act) RecordsFailure() bool { return a == Fallback || a == Loop || a == Timeout }
 
 // ProviderDown is the code by which bulks select the jobs that they continue.
 const ProviderDown = "provider_down"
 
 // Does tells whether an act of the plan is such a one.
 func (p Plan) Does(i int, act Act) bool { return i < len(p.Acts) && p.Acts[i] == act }
-
-// Asks reports whether an act of the plan asks a question.
-func (p Plan) Asks(i int) bool { return p.Does(i, Ask) || p.Does(i, Question) }
 
 // ChildrenOf are the jobs that an act of a job submits.
 func ChildrenOf(job string, act int) []string {
@@ -94,9 +88,6 @@ type Attempt struct {
 	Life   uint64 `json:"life"`
 	// Keyed is from the input that the handler got.
 	Keyed Keyed `json:"keyed,omitzero"`
-	// Pass counts the earlier calls of the handler under this lease. The worker calls it again
-	// when a goroutine starts a step after the job was suspended.
-	Pass int `json:"pass,omitempty"`
 	// BeganNs is when the handler began, HeldNs the last time at which it knew that
 	// it held the lease, and ReturnNs when it returned.
 	BeganNs  int64 `json:"began_ns"`
@@ -198,8 +189,7 @@ type StepOutcome struct {
 
 // StepResult is the value that the function of a named step returns.
 type StepResult struct {
-	Run   string `json:"run"`
-	Value string `json:"value,omitempty"`
+	Run string `json:"run"`
 }
 
 // Return is how a handler returned.

@@ -154,12 +154,12 @@ func All() []Mutant {
 		},
 		{
 			Name: "panic_ends", Breaks: "a handler's panic crashes its worker",
-			Edits: []variant.Edit{{File: "work/engine_attempt.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
+			Edits: []variant.Edit{{File: "work/plain_host.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.WorkersStay}},
 		},
 		{
-			Name: "step_lost", Breaks: "a step's result is not recorded",
-			Edits: []variant.Edit{{File: "work/deprecated_step.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
+			Name: "step_lost", Breaks: "a replay runs a step again that has a result",
+			Edits: rerunsStep("!stored.Failure()"),
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -172,21 +172,12 @@ func All() []Mutant {
 		},
 		{
 			Name: "answer_next", Breaks: "an answer also answers the job's next question",
-			Edits: []variant.Edit{
-				{File: "work/engine_question.go", Old: `r.path, r.number,`, New: `r.path, 1,`},
-				{File: "work/engine_question.go", Old: `c.replay.Closing(r.number)`, New: `c.replay.Closing(1)`},
-				{File: "work/human_question.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
-			},
-			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
+			Edits: []variant.Edit{{File: "internal/core/jobs/wait.go", Old: `fmt.Append(nil, NewQuestionNumber())`, New: `fmt.Append(nil, 1)`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
 		},
 		{
-			Name: "failure_lost", Breaks: "a step's final failure is not recorded",
-			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `return j.Exclusively(c.run.failing, func() error { return c.write(ctx, entry) })`, New: `return j.Exclusively(c.run.failing, func() error { return nil })`}},
-			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
-		},
-		{
-			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop body",
-			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `c.place()`, New: `if c.place(); r.Number > 1 { c.scope = c.step.path }`}},
+			Name: "failure_lost", Breaks: "a replay runs a step again that has failed for good",
+			Edits: rerunsStep("stored.Failure()"),
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -253,8 +244,8 @@ func All() []Mutant {
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.ContinuedOnce}},
 		},
 		{
-			Name: "result_lost", Breaks: "the next generation lacks the last step's result",
-			Edits: []variant.Edit{{File: "internal/core/journal/continue_children.go", Old: `stepFollows = true`, New: `stepFollows, event.discarded = true, true`}},
+			Name: "result_lost", Breaks: "the next generation lacks the results of steps",
+			Edits: []variant.Edit{{File: "work/internal/workflow/plain_verdict.go", Old: `if wasGivenUp ||`, New: `if wasGivenUp || entry.Kind == journal.KindResult ||`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -301,4 +292,12 @@ func All() []Mutant {
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},
 	}, slices.Concat(ofLocks(), ofTrees(), ofKeys(), ofStepLimits(), ofSDKs(), ofBank(), ofConversations(), ofFailureHandlers())...)
+}
+
+// rerunsStep calls the function of a step again if its stored outcome meets a condition.
+func rerunsStep(condition string) []variant.Edit {
+	const await = "w.AwaitStep(made)"
+	rerun := "if stored := h.current().loop.Journal.Outcome(made.Path); stored != nil && " + condition +
+		" { made.NewRun(&workflow.Execution{Path: made.Path}).Run(ctx, func(error) {}) }; "
+	return []variant.Edit{{File: "work/workflow_step.go", Old: await, New: rerun + await}}
 }

@@ -21,9 +21,6 @@ type Mutant struct {
 	// and otherwise in package work.
 	Run      Run
 	CaughtBy string
-	// Construct and Symptom are set if the replay property test must catch the mutant too: they
-	// select its handlers, and the violation that counts.
-	Construct, Symptom string
 	// Quick marks the mutants that are caught fastest.
 	Quick bool
 }
@@ -31,7 +28,7 @@ type Mutant struct {
 // isOfWorkers reports whether the workers are built with the mutant's edits.
 func (m Mutant) isOfWorkers() bool {
 	dir := path.Dir(m.Edits[0].File)
-	return dir == "work" || dir == "work/worksql" || dir == "client" || m.isShared()
+	return dir == "work" || strings.HasPrefix(dir, "work/") || dir == "client" || m.isShared()
 }
 
 // isOfNodes reports whether the nodes are built with the mutant's edits.

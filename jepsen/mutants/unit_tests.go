@@ -30,10 +30,12 @@ var fastTests = map[string][]string{
 
 	"cluster/internal/raftfix": {"cluster", "cluster/internal/raftfix"},
 
-	"internal/core/jobs":    {"internal/core/jobs", "work", "work/integration"},
-	"internal/core/journal": {"internal/core/journal", "work", "work/integration"},
-	"internal/core/outbox":  {"internal/core/outbox", "work/worksql", "work/worksql/integration"},
-	"work/worksql":          {"work/worksql", "work/worksql/integration"},
+	"internal/core/jobs":     {"internal/core/jobs", "work", "work/integration"},
+	"internal/core/journal":  {"internal/core/journal", "work", "work/integration"},
+	"internal/core/outbox":   {"internal/core/outbox", "work/worksql", "work/worksql/integration"},
+	"work/internal/leasing":  {"work", "work/integration"},
+	"work/internal/workflow": {"work/internal/workflow", "work", "work/integration"},
+	"work/worksql":           {"work/worksql", "work/worksql/integration"},
 }
 
 // TestDir returns the directory of the test that CaughtBy names.

@@ -63,6 +63,7 @@ func drawTransaction(random *rand.Rand, name string) history.Transaction {
 		transfer := history.Transfer{
 			Name: fmt.Sprint(name, ".", i), Transaction: name, Serial: serial, Signals: []string{},
 			Source: random.IntN(accounts), Target: random.IntN(accounts), Amount: 1 + random.IntN(1000),
+			Kind: []string{history.GoTransfer, history.SDKTransfer, history.SDKTransfer}[random.IntN(3)],
 		}
 		if random.IntN(8) == 0 {
 			transfer.Signals = []string{transfer.Name + "/first", transfer.Name + "/second"}

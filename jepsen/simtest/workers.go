@@ -1,7 +1,6 @@
 package simtest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +34,8 @@ type plan struct {
 	Children int
 	// AwaitChild waits for a submitted job while a step runs.
 	AwaitChild bool
+	// Timeout limits the wait for a signal that never comes.
+	Timeout time.Duration
 	// Fails makes the job fail instead of running its last step.
 	Fails bool
 }
@@ -56,6 +57,8 @@ func drawPlan(random *rand.Rand) plan {
 		p.AwaitChild = true
 	case 7:
 		p.Fails = true
+	case 8:
+		p.Timeout = between(random, time.Second, time.Minute)
 	}
 	return p
 }
@@ -117,6 +120,8 @@ func (l *ledger) handle(ctx context.Context, run *work.Run, p plan) (int, error)
 		_, err = work.All(ctx, children...)
 	case p.AwaitChild:
 		err = l.awaitChild(ctx, run)
+	case p.Timeout > 0:
+		err = awaitTimeout(ctx, run, p.Timeout)
 	case p.Fails:
 		err = work.Fail(plannedFailure, errors.New("a permanent failure"))
 	}
@@ -131,13 +136,23 @@ func (l *ledger) awaitChild(ctx context.Context, run *work.Run) error {
 	if err != nil {
 		return err
 	}
-	stepErr := make(chan error, 1)
-	go func() {
-		_, err := l.step(ctx, run, "beside", rand.N(2*time.Second), false)
-		stepErr <- err
-	}()
-	_, err = work.AwaitChild[int](ctx, run, child.ID)
-	return cmp.Or(<-stepErr, err)
+	beside := work.Go(ctx, run, func(ctx context.Context) (int, error) {
+		return l.step(ctx, run, "beside", rand.N(2*time.Second), false)
+	})
+	if _, err = work.AwaitChild[int](ctx, run, child.ID); err != nil {
+		return err
+	}
+	_, err = beside.Await(ctx)
+	return err
+}
+
+func awaitTimeout(ctx context.Context, run *work.Run, d time.Duration) error {
+	ctx, cancel := work.WithTimeout(ctx, run, "patience", d)
+	defer cancel()
+	if _, err := work.OnSignal[string](ctx, run, "never").Await(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return nil
 }
 
 const lastStep = "last"

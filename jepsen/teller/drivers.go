@@ -56,7 +56,7 @@ func (t sqlTransaction) order(ctx context.Context, transfer history.Transfer, op
 	if _, err := t.tx.ExecContext(ctx, orderQuery, transfer); err != nil {
 		return "", err
 	}
-	return worksql.Submit(ctx, t.tx, kind, transfer, options...)
+	return worksql.Submit(ctx, t.tx, transfer.Kind, transfer, options...)
 }
 
 func (t sqlTransaction) signal(ctx context.Context, id, value string) error {
@@ -86,7 +86,7 @@ func (t pgxTransaction) order(ctx context.Context, transfer history.Transfer, op
 	if _, err := t.tx.Exec(ctx, orderQuery, transfer); err != nil {
 		return "", err
 	}
-	return worksql.SubmitPgx(ctx, t.tx, kind, transfer, options...)
+	return worksql.SubmitPgx(ctx, t.tx, transfer.Kind, transfer, options...)
 }
 
 func (t pgxTransaction) signal(ctx context.Context, id, value string) error {

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	kind, signalName = "transfer", "approval"
-	concurrency      = 8
+	signalName  = "approval"
+	concurrency = 8
 
 	orderQuery = "SELECT order_transfer($1)"
 	postQuery  = "SELECT post($1, $2, $3)"
@@ -63,7 +63,7 @@ func Run(ctx context.Context, driver string, in io.Reader, out io.Writer) error 
 	}
 	defer cluster.Close()
 	worker := work.NewWorker(cluster, work.WithConcurrency(concurrency), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(200*time.Millisecond))
-	work.HandleWith(worker, kind, t.handle, work.HandlerVersion(1))
+	work.HandleWith(worker, history.GoTransfer, t.handle, work.HandlerVersion(1))
 	t.report(history.Report{Type: history.ReportReady})
 	go t.serve(ctx, json.NewDecoder(in))
 	return worker.Run(ctx)

@@ -14,9 +14,6 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// deafFor is how long a handler goes on at most that does not listen to its context.
-const deafFor = 2 * time.Second
-
 // The provider is down for the first part of each period, for all workers alike.
 const outage, outagePeriod = 6 * time.Second, 8 * time.Second
 
@@ -25,7 +22,7 @@ type attempt struct {
 	*worker
 	run *work.Run
 
-	// seenMu guards seen while an act has several goroutines.
+	// seenMu guards seen against the functions of steps.
 	seenMu sync.Mutex
 	seen   history.Attempt
 	// rejectedCalls has the methods whose last call was rejected for lack of memory.
@@ -39,7 +36,9 @@ func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (
 		Job: run.ID(), Worker: w.Name, Token: run.Lease().Fence().FencingToken, Number: run.Attempt(), Life: run.Process().Life, BeganNs: w.nowNs(),
 		Keyed: plan.Keyed,
 	}}
-	a.note(func() { a.seen.Pass = w.nextPass(a.seen.Token) })
+	a.note(func() {})
+	w.running.Store(a.seen.Token, a)
+	defer w.running.Delete(a.seen.Token)
 	returns := func(how history.Return, code string) {
 		a.note(func() { a.seen.ReturnNs, a.seen.Return, a.seen.Code = a.nowNs(), how, code })
 	}
@@ -50,10 +49,8 @@ func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (
 		}
 	}()
 	listens := ctx
-	if a.draw(8) == 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), deafFor)
-		defer cancel()
+	if a.draw(8) == 0 { // a handler that does not listen to its context
+		ctx = context.WithoutCancel(ctx)
 	}
 	err = a.do(context.WithValue(ctx, attemptKey{}, a), plan)
 	if _, full := StateSize(err); full && ctx.Err() == nil {
@@ -70,8 +67,6 @@ func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (
 		returns(chosen.how, chosen.code)
 	case context.Cause(listens) == work.ErrDraining:
 		returns(history.Stopped, "")
-	case stepCode(err) == work.FailureInterrupted:
-		returns(history.Failed, work.FailureInterrupted)
 	case stepCode(err) != "":
 		returns(history.Final, stepCode(err))
 	default:
@@ -153,7 +148,7 @@ func (a *attempt) effect(act int, value string) {
 // act does one act, and returns its result.
 func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, err error) {
 	// No other effect has this value.
-	name, effect := fmt.Sprint(act, " ", i), fmt.Sprintf("%d.%d.%d", a.seen.Token, a.seen.Pass, i)
+	name, effect := fmt.Sprint(act, " ", i), fmt.Sprintf("%d.%d", a.seen.Token, i)
 	switch act {
 	case history.Step:
 		return work.Do(ctx, a.run, name, func(context.Context) (string, error) {
@@ -177,15 +172,6 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 		return "", a.call()
 	case history.WaitFor:
 		return work.OnSignal[string](work.Scope(ctx, name), a.run, Signal).Await(ctx)
-	case history.Ask:
-		got, err := work.Question[string](ctx, a.run, name, a.drawDeadline(), func(_ context.Context, number uint64) error {
-			a.effect(i, fmt.Sprint(number))
-			return nil
-		}).Await(ctx)
-		if errors.Is(err, work.ErrNoAnswer) {
-			return "", nil
-		}
-		return got, err
 	case history.Sleep:
 		return "", a.sleep(ctx, name, a.drawTime(50*time.Millisecond, 400*time.Millisecond))
 	case history.LongSleep:
@@ -246,9 +232,9 @@ func (a *attempt) submit(ctx context.Context, i int, name, effect string, plan h
 			submissions = append(submissions, work.Submission{Kind: Kind, Input: plan, Options: append(Policy(0), option, work.CausedBy(a.run.ID()))})
 		}
 		for {
-			// Package work waits for room for results only, so a handler does that for its children.
+			// A retry of the step, as in a full state, would look like a lost result.
 			_, err := work.SubmitAll(ctx, a.client, submissions)
-			if _, full := StateSize(err); !full || !retry.Sleep(ctx, 100*time.Millisecond) {
+			if err == nil || !retry.Sleep(ctx, 100*time.Millisecond) {
 				return effect, err
 			}
 		}

@@ -1,10 +1,8 @@
 package worker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -60,27 +58,27 @@ func (w *worker) handleMetered(ctx context.Context, run *work.Run, plan history.
 		}
 	}
 	a := &meteredAttempt{worker: w, run: run, plan: plan}
-	if err := a.runSteps(ctx, "", 0, plan.Steps); err != nil {
+	if err := a.runSteps(ctx); err != nil {
 		return false, err
 	}
 	_, err := work.All(ctx, attached...)
 	return true, err
 }
 
-// runSteps runs steps in parallel. The steps around them have the path scope, and have reserved so much.
-func (a *meteredAttempt) runSteps(ctx context.Context, scope string, reserved uint64, steps []history.MeteredStep) error {
-	var running sync.WaitGroup
-	errs := make([]error, len(steps))
-	for i, s := range steps {
-		running.Go(func() { errs[i] = a.runStep(ctx, scope, fmt.Sprint("step", i), reserved, s) })
+// runSteps runs the steps of the plan in parallel.
+func (a *meteredAttempt) runSteps(ctx context.Context) error {
+	var branches []*work.Future[bool]
+	for i, s := range a.plan.Steps {
+		branches = append(branches, work.Go(ctx, a.run, func(ctx context.Context) (bool, error) {
+			return true, a.runStep(ctx, fmt.Sprint("step", i), s)
+		}))
 	}
-	running.Wait()
-	return cmp.Or(errs...)
+	_, err := work.All(ctx, branches...)
+	return err
 }
 
 // runStep returns only the errors that end the attempt, so that every job completes.
-func (a *meteredAttempt) runStep(ctx context.Context, scope, name string, reserved uint64, s history.MeteredStep) error {
-	path, needed := scope+name, reserved+s.Estimate
+func (a *meteredAttempt) runStep(ctx context.Context, name string, s history.MeteredStep) error {
 	options := []work.StepOption{work.StepEstimate(work.Units{history.Unit: s.Estimate})}
 	if len(s.Keys) > 0 {
 		options = append(options, work.StepLimitKeys(s.Keys...))
@@ -91,14 +89,11 @@ func (a *meteredAttempt) runStep(ctx context.Context, scope, name string, reserv
 		options = append(options, work.StepAttempts(0), work.StepBackoff(10*time.Millisecond, 50*time.Millisecond))
 	}
 	_, err := work.Do(ctx, a.run, name, func(ctx context.Context) (bool, error) {
-		if err := a.callProvider(ctx, path, s); err != nil {
-			return false, err
-		}
-		return true, a.runSteps(ctx, path+"/", needed, s.Inner)
+		return true, a.callProvider(ctx, name, s)
 	}, options...)
 	switch code := stepCode(err); code {
 	case registry.FailureBudgetExhausted, registry.FailureOutcomeUnknown:
-		a.send(Message{Denial: &history.Denial{Job: a.plan.Name, Step: path, Code: code, Budgets: a.plan.Budgets, Needed: needed, AtNs: a.nowNs()}})
+		a.send(Message{Denial: &history.Denial{Job: a.plan.Name, Step: name, Code: code, Budgets: a.plan.Budgets, Needed: s.Estimate, AtNs: a.nowNs()}})
 		return nil
 	case flaky: // the only run of an at-most-once step
 		return nil

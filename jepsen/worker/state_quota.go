@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// attemptKey is the context key of the attempt for which a call is made.
+// attemptKey is the context key of the attempt whose step makes a call.
 type attemptKey struct{}
 
 // StateSize returns the size of the state, in percent of its quota, if err reports that a write did
@@ -26,9 +27,9 @@ func StateSize(err error) (percent uint64, full bool) {
 
 // noteRejections is an interceptor that notes the writes for which the state had no room. A handler
 // cannot see them, because the client and package work retry them.
-func noteRejections(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+func (w *worker) noteRejections(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 	err := invoke(ctx, method, request, response, conn, options...)
-	a, ok := ctx.Value(attemptKey{}).(*attempt)
+	a, ok := cmp.Or(ctx.Value(attemptKey{}), w.attemptOf(request)).(*attempt)
 	if !ok {
 		return err
 	}

@@ -1,12 +1,10 @@
 package worker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -29,30 +27,31 @@ type step struct {
 	scope, name string
 	// fault draws the code with which a run fails, or "". It may be nil.
 	fault func() string
-	// body runs before the function returns, and gives the step its value. It may be nil.
-	body func(ctx context.Context) (string, error)
 	// attempts is for work.StepAttempts. With 1, the function makes its failure final itself.
 	attempts uint64
 }
 
-// namedAct performs an act that uses work.Do or a named wait, and returns its result.
+// namedAct performs an act whose runs and outcomes are noted by their paths, and returns its result.
 func (a *attempt) namedAct(ctx context.Context, i int, act history.Act, name string) (string, error) {
 	switch act {
 	case history.Retried:
-		return a.step(ctx, step{name: name, fault: a.half(flaky)})
+		return "", a.step(ctx, step{name: name, fault: a.half(flaky)})
 	case history.Fallback:
-		_, err := a.step(ctx, step{name: name, fault: a.half(declined), attempts: uint64(1 + i%2)})
+		err := a.step(ctx, step{name: name, fault: a.half(declined), attempts: uint64(1 + i%2)})
 		if stepCode(err) != declined {
 			return "first choice", err
 		}
-		_, err = a.step(ctx, step{name: name + " fallback"})
-		return "fallback", err
+		return "fallback", a.step(ctx, step{name: name + " fallback"})
 	case history.Loop:
 		return a.loop(ctx, name)
-	case history.NestedTimer, history.NestedSignal:
-		return a.nested(ctx, act, name)
+	case history.Timeout:
+		return a.timeout(ctx, name)
+	case history.SignalBranch:
+		return a.signalBranch(ctx, name)
 	case history.Parallel:
-		return "", a.parallel(ctx, name)
+		return a.parallel(ctx, name)
+	case history.Mapped:
+		return a.mapped(ctx, name)
 	case history.Question:
 		got, err := work.Question[string](ctx, a.run, name, a.drawDeadline(), func(ctx context.Context, number uint64) error {
 			a.started(ctx, name+"/send", "")
@@ -64,7 +63,7 @@ func (a *attempt) namedAct(ctx context.Context, i int, act history.Act, name str
 		}
 		return got, err
 	case history.DoCall:
-		return a.step(ctx, step{name: name, attempts: uint64(1 + i%2), fault: func() string {
+		return "", a.step(ctx, step{name: name, attempts: uint64(1 + i%2), fault: func() string {
 			if a.providerIsDown() {
 				return history.ProviderDown
 			}
@@ -79,7 +78,7 @@ func (a *attempt) namedAct(ctx context.Context, i int, act history.Act, name str
 func (a *attempt) loop(ctx context.Context, name string) (charged string, err error) {
 	for _, item := range []string{"a", "b", "c"} {
 		ctx, scope := work.Scope(work.Scope(ctx, name), item), name+"/"+item+"/"
-		if _, err = a.step(ctx, step{scope: scope, name: "charge", fault: a.half(declined), attempts: 1}); err == nil {
+		if err = a.step(ctx, step{scope: scope, name: "charge", fault: a.half(declined), attempts: 1}); err == nil {
 			charged += item
 		} else if stepCode(err) != declined {
 			return "", err
@@ -93,49 +92,71 @@ func (a *attempt) loop(ctx context.Context, name string) (charged string, err er
 	return charged, nil
 }
 
-// nested runs a step whose function runs again after its wait and after its failures, while the
-// steps inside it must not. It returns the signal, if it waits for one.
-func (a *attempt) nested(ctx context.Context, act history.Act, name string) (string, error) {
-	scope := name + "/"
-	return a.step(ctx, step{name: name, fault: a.half(flaky), body: func(ctx context.Context) (signal string, err error) {
-		if _, err = a.step(ctx, step{scope: scope, name: "before"}); err != nil {
-			return "", err
-		}
-		if act == history.NestedTimer {
-			err = a.timer(ctx, scope, "timer", 400*time.Millisecond)
-		} else if signal, err = work.OnSignal[string](ctx, a.run, Signal).Await(ctx); err == nil {
-			a.got(history.StepOutcome{Step: scope + Signal, Value: signal})
-		}
-		if err == nil {
-			_, err = a.step(ctx, step{scope: scope, name: "after"})
-		}
-		return signal, err
-	}})
+// timeout returns how far the calls under a timeout have come.
+func (a *attempt) timeout(ctx context.Context, name string) (string, error) {
+	ctx, cancel := work.WithTimeout(ctx, a.run, name, a.drawTime(10*time.Millisecond, 400*time.Millisecond))
+	defer cancel()
+	reached := "nothing"
+	err := a.step(ctx, step{name: name + " step", fault: a.half(flaky)})
+	if err == nil {
+		reached = "step"
+		err = a.timer(ctx, "", name+" timer", 200*time.Millisecond)
+	}
+	switch {
+	case err == nil:
+		return "timer", nil
+	case errors.Is(err, context.DeadlineExceeded):
+		return reached, nil
+	}
+	return "", err
 }
 
-// parallel runs three steps beside a timer. In the first pass, one goroutine is so slow that it
-// reaches its step only after the wait has returned. If that has suspended the job, the worker calls
-// the handler again under the same lease.
-func (a *attempt) parallel(ctx context.Context, name string) error {
-	var steps sync.WaitGroup
-	errs, waited := make([]error, 4), make(chan struct{})
-	for n := 1; n < len(errs); n++ {
-		steps.Go(func() {
-			if n == 1 && a.seen.Pass == 0 {
-				<-waited
-			}
-			_, errs[n] = a.step(ctx, step{name: fmt.Sprint(name, " branch ", n), fault: a.half(flaky)})
-		})
+// signalBranch returns the signal that a branch has taken beside a step of the handler.
+func (a *attempt) signalBranch(ctx context.Context, name string) (string, error) {
+	signal := work.Go(work.Scope(ctx, name), a.run, func(ctx context.Context) (string, error) {
+		return work.OnSignal[string](ctx, a.run, Signal).Await(ctx)
+	})
+	if err := a.step(ctx, step{name: name + " step", fault: a.half(flaky)}); err != nil {
+		return "", err
 	}
-	errs[0] = a.timer(ctx, "", name, 1500*time.Millisecond)
-	close(waited)
-	steps.Wait()
-	for _, err := range errs {
-		if err != nil && stepCode(err) == "" {
-			return err // it ends the attempt, whatever the others returned
+	return signal.Await(ctx)
+}
+
+// parallel runs three steps beside a timer, and returns the order of their ends. The handler's own
+// code runs after the timer, while those steps may still be running.
+func (a *attempt) parallel(ctx context.Context, name string) (order string, err error) {
+	var branches []*work.Future[bool]
+	for _, branch := range []string{"a", "b", "c"} {
+		branches = append(branches, work.Go(ctx, a.run, func(ctx context.Context) (bool, error) {
+			err := a.step(ctx, step{name: name + " " + branch, fault: a.half(flaky)})
+			order += branch
+			return true, err
+		}))
+	}
+	if err := a.timer(ctx, "", name, 150*time.Millisecond); err != nil {
+		return "", err
+	}
+	order += "T"
+	if err := a.mishap(ctx); err != nil {
+		return "", err
+	}
+	_, err = work.All(ctx, branches...)
+	return order, err
+}
+
+// mapped runs a step and a timer for each item, two items at a time, and returns the order of their ends.
+func (a *attempt) mapped(ctx context.Context, name string) (order string, err error) {
+	_, err = work.Map(ctx, a.run, name, []int{0, 1, 2}, 2, func(ctx context.Context, item int) (bool, error) {
+		scope := fmt.Sprint(name, "/", item, "/")
+		if err := a.step(ctx, step{scope: scope, name: "fetch", fault: a.half(flaky)}); err != nil {
+			return false, err
 		}
-	}
-	return cmp.Or(errs...)
+		order += fmt.Sprint("s", item)
+		err := a.timer(ctx, scope, "pause", 150*time.Millisecond)
+		order += fmt.Sprint("t", item)
+		return true, err
+	})
+	return order, err
 }
 
 // timer waits for a random time, and notes when the timer was due.
@@ -148,7 +169,7 @@ func (a *attempt) timer(ctx context.Context, scope, name string, longest time.Du
 }
 
 // step calls work.Do, and notes every run of the function and the outcome.
-func (a *attempt) step(ctx context.Context, s step) (string, error) {
+func (a *attempt) step(ctx context.Context, s step) error {
 	path := s.scope + s.name
 	result, err := work.Do(ctx, a.run, s.name, func(ctx context.Context) (result history.StepResult, err error) {
 		code := ""
@@ -157,24 +178,19 @@ func (a *attempt) step(ctx context.Context, s step) (string, error) {
 		}
 		result.Run = a.started(ctx, path, code)
 		a.rest(ctx, 20*time.Millisecond)
-		if s.body != nil {
-			result.Value, err = s.body(ctx)
+		if code != "" {
+			return result, a.stepFailure(s, code, errors.New(result.Run))
 		}
-		if err == nil && code != "" {
-			err = a.stepFailure(s, code, errors.New(result.Run))
-		}
-		if err == nil {
-			a.succeeded(result.Run)
-		}
-		return result, err
+		a.succeeded(result.Run)
+		return result, nil
 	}, work.StepAttempts(s.attempts), work.StepBackoff(10*time.Millisecond, 50*time.Millisecond))
-	// An interruption is no outcome, because the handler returns it and so leaves it unrecorded.
+	// An interruption is no outcome, because no run has produced it.
 	if failed, ok := errors.AsType[*work.StepError](err); ok && failed.Code != work.FailureInterrupted {
 		a.got(history.StepOutcome{Step: path, Run: failed.Message, Code: failed.Code})
 	} else if err == nil {
-		a.got(history.StepOutcome{Step: path, Run: result.Run, Value: result.Value})
+		a.got(history.StepOutcome{Step: path, Run: result.Run})
 	}
-	return result.Value, err
+	return err
 }
 
 // stepFailure chooses how a step's function fails.
@@ -205,7 +221,7 @@ func (a *attempt) half(code string) func() string {
 func (a *attempt) started(ctx context.Context, path, code string) (id string) {
 	key := work.IdempotencyKey(ctx)
 	a.note(func() {
-		id = fmt.Sprintf("run %d.%d.%d", a.seen.Token, a.seen.Pass, len(a.seen.Runs))
+		id = fmt.Sprintf("run %d.%d", a.seen.Token, len(a.seen.Runs))
 		a.seen.Runs = append(a.seen.Runs, history.StepRun{Step: path, Key: key, ID: id, Code: code})
 	})
 	return id

@@ -4,14 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -49,24 +51,22 @@ type treeAttempt struct {
 	*worker
 	run *work.Run
 
-	// firstBatch lets dropLease act once.
-	firstBatch sync.Once
-	seenMu     sync.Mutex
-	seen       history.TreeAttempt
+	// spawned lets dropLease act only on the first children.
+	spawned atomic.Bool
+	seenMu  sync.Mutex
+	seen    history.TreeAttempt
 }
-
-// treeAttemptKey is the context key of the treeAttempt for which a call is made.
-type treeAttemptKey struct{}
 
 // handleTree makes an attempt at a job in a tree. The result of the job is its ID.
 func (w *worker) handleTree(ctx context.Context, run *work.Run, plan history.TreePlan) (string, error) {
 	lease, record := run.Lease().Lease(), run.Process()
 	a := &treeAttempt{worker: w, run: run, seen: history.TreeAttempt{
-		TreePlace: plan.TreePlace, Job: record.ID, Worker: w.Name, Life: record.Life, Token: lease.FencingToken, Pass: w.nextPass(lease.FencingToken),
+		TreePlace: plan.TreePlace, Job: record.ID, Worker: w.Name, Life: record.Life, Token: lease.FencingToken,
 		ClaimedMs: lease.ClaimedAtMs, Told: record.Runs.Cancellation != nil, BeganNs: w.nowNs(), Results: make(map[string]string),
 	}}
 	a.note(func() {})
-	ctx = context.WithValue(ctx, treeAttemptKey{}, a)
+	w.running.Store(lease.FencingToken, a)
+	defer w.running.Delete(lease.FencingToken)
 	err := a.do(ctx, plan)
 	if _, canceled := run.CancelRequested(); canceled && err != nil && plan.CleansUp {
 		err = errors.Join(err, a.cleanUp(context.WithoutCancel(ctx)))
@@ -183,7 +183,7 @@ func (a *treeAttempt) cleanUp(ctx context.Context) error {
 }
 
 func (a *treeAttempt) spawn(ctx context.Context, kind string, child history.TreePlan) *work.Future[string] {
-	child.Root, child.Parent, child.SpawnToken, child.Epoch = a.seen.Root, a.seen.Job, a.seen.Token, a.seen.Life
+	child.Root, child.Parent, child.Epoch = a.seen.Root, a.seen.Job, a.seen.Life
 	if past := a.run.Process().PastLives; len(past) > 0 {
 		child.Epoch = past[len(past)-1].Epoch
 	}
@@ -191,18 +191,20 @@ func (a *treeAttempt) spawn(ctx context.Context, kind string, child history.Tree
 }
 
 // dropLease is an interceptor that sometimes releases a job's lease behind the worker's back, just
-// before the attempt's first batch is sent. A pause would rarely fall between the worker's last look
+// before the attempt's first children are sent. A pause would rarely fall between the worker's last look
 // at its lease and the arrival of the batch.
 func (w *worker) dropLease(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-	if a, ok := ctx.Value(treeAttemptKey{}).(*treeAttempt); ok && strings.HasSuffix(method, "/Batch") {
-		a.firstBatch.Do(func() {
-			if a.seen.Pass > 0 || w.draw(staleSpawns) > 0 {
-				return
-			}
-			if w.client.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: a.run.ID(), LeaseToken: a.run.Lease().Fence().LeaseToken}) == nil {
-				a.note(func() { a.seen.Stale = true })
-			}
-		})
+	a, ok := w.attemptOf(request).(*treeAttempt)
+	stale := ok && spawns(request) && !a.spawned.Swap(true) && w.draw(staleSpawns) == 0 &&
+		w.client.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: a.run.ID(), LeaseToken: a.run.Lease().Fence().LeaseToken}) == nil
+	err := invoke(ctx, method, request, response, conn, options...)
+	if stale {
+		a.note(func() { a.seen.Stale, a.seen.StaleStored = true, err == nil })
 	}
-	return invoke(ctx, method, request, response, conn, options...)
+	return err
+}
+
+func spawns(request any) bool {
+	batch, _ := request.(*pb.BatchRequest)
+	return slices.ContainsFunc(batch.GetOperations(), func(op *pb.BatchOperation) bool { return op.GetRegisterProcess() != nil })
 }

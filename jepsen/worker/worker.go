@@ -5,6 +5,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/hosts"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -67,12 +69,13 @@ type worker struct {
 	client *client.Client
 	// permitRequests has the earliest time at which each permitRequest may have been granted.
 	permitRequests sync.Map
+	// running has each attempt and treeAttempt by its fencing token. Package work writes with
+	// its own context, so an interceptor can tell them only by the fence of a request.
+	running sync.Map
 
 	mu     sync.Mutex
 	random *rand.Rand
 	out    *json.Encoder
-	// passes counts the calls of the handler by fencing token.
-	passes map[uint64]int
 }
 
 // Message tells all that is known of an attempt or a hold so far. One field is set.
@@ -88,7 +91,7 @@ type Message struct {
 // Run works until the context ends, as a program of a user does. To out it writes a
 // Message each time that an attempt or a hold goes on.
 func Run(ctx context.Context, in io.Reader, out io.Writer) error {
-	w := &worker{out: json.NewEncoder(out), passes: make(map[uint64]int)}
+	w := &worker{out: json.NewEncoder(out)}
 	if err := json.NewDecoder(in).Decode(&w.Options); err != nil {
 		return err
 	}
@@ -98,7 +101,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
 	ctx, shutdown := newShutdown(ctx)
 	defer shutdown.stop()
-	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease, w.notePermitRequests, w.noteLockRequests, shutdown.interruptClaim))}
+	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(w.noteRejections, w.dropLease, w.notePermitRequests, w.noteLockRequests, shutdown.interruptClaim))}
 	if w.CA != "" {
 		options = append(options, client.WithTLS(client.TLSFiles{CA: w.CA}), client.WithToken(w.Token))
 	}
@@ -126,7 +129,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	work.Schedule(worker, Idle, "0 0 29 2 *", Kind, history.Plan{Release: w.Release})
 	// Trees have slots of their own, because their endless jobs would starve the others.
 	trees := w.newWorker(w.Name+"/trees", treeConcurrency)
-	// Roots are strict, and their branches are lenient with derived keys.
+	// Roots have a version, and their branches derive their keys from them.
 	work.HandleWith(trees, RootKind, w.handleTree, work.HandlerVersion(1))
 	work.Handle(trees, BranchKind, w.handleTree)
 	metered := w.newWorker(w.Name+"/metered", meteredConcurrency)
@@ -154,12 +157,16 @@ func Policy(attempts uint64) []work.Option {
 // share.
 func (w *worker) nowNs() int64 { return time.Now().UnixNano() - w.Began.UnixNano() }
 
-// nextPass counts a call of the handler, and returns how many came before it under that lease.
-func (w *worker) nextPass(token uint64) int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.passes[token]++
-	return w.passes[token] - 1
+// attemptOf returns the running attempt whose fence is in a write to a journal, or nil.
+func (w *worker) attemptOf(request any) any {
+	write, _ := request.(*pb.AppendEventRequest)
+	if batch, ok := request.(*pb.BatchRequest); ok {
+		for _, op := range batch.Operations {
+			write = cmp.Or(write, op.GetAppendEvent())
+		}
+	}
+	a, _ := w.running.Load(write.GetFence().GetFencingToken())
+	return a
 }
 
 // draw is a random number below n.

@@ -61,27 +61,17 @@ func (ws *Workers) track(job string) {
 	ws.submitted = append(ws.submitted, job)
 }
 
-// The actions from which plans are generated.
-var (
-	deprecatedActs = []history.Act{
-		history.Step, history.Step, history.Step, history.Step,
-		history.WaitFor, history.WaitFor, history.Ask, history.Ask, history.Sleep, history.Children, history.PutOff,
-	}
-	namedActs = []history.Act{
-		history.Retried, history.Fallback, history.Loop, history.NestedTimer, history.NestedSignal, history.Parallel, history.Question,
-	}
-)
+// planActs has the actions from which plans are generated, as often as their weight.
+var planActs = []history.Act{
+	history.Step, history.Step, history.WaitFor, history.Question, history.Question, history.Sleep, history.Children, history.PutOff,
+	history.Retried, history.Fallback, history.Loop, history.Timeout, history.SignalBranch, history.Parallel, history.Mapped,
+}
 
-// makePlan generates a job's plan. Half of the plans use only the deprecated calls, as released
-// applications do. In the others, most actions use named calls.
+// makePlan generates a job's plan.
 func (ws *Workers) makePlan() (plan history.Plan) {
-	acts, step, call := deprecatedActs, history.Step, history.Call
-	if ws.draw(2) == 0 {
-		acts = slices.Concat(deprecatedActs, slices.Repeat(namedActs, 4))
-		step = []history.Act{history.Step, history.Retried}[ws.draw(2)]
-	}
+	step, call := drawOf(ws, history.Step, history.Step, history.Retried), history.Call
 	for range ws.draw(4) {
-		plan.Acts = append(plan.Acts, acts[ws.draw(len(acts))])
+		plan.Acts = append(plan.Acts, drawOf(ws, planActs...))
 	}
 	// A job with a recorded failure can be continued only if its own failure has a recorded cause.
 	if step == history.Retried || slices.ContainsFunc(plan.Acts, history.Act.RecordsFailure) {

@@ -11,7 +11,7 @@ import (
 // estimates, and waits to be raised in every other tree.
 func (ws *Workers) makeMeteredTree(number int) history.MeteredPlan {
 	name := fmt.Sprintf("metered-%04d", number)
-	root := history.MeteredPlan{Name: name, Wait: number%2 == 0, Budgets: []string{name}, Steps: ws.makeMeteredSteps(true)}
+	root := history.MeteredPlan{Name: name, Wait: number%2 == 0, Budgets: []string{name}, Steps: ws.makeMeteredSteps()}
 	for range 3 {
 		child := ws.makeMeteredChild(&root)
 		if ws.draw(3) == 0 {
@@ -26,7 +26,7 @@ func (ws *Workers) makeMeteredTree(number int) history.MeteredPlan {
 func (ws *Workers) makeMeteredChild(parent *history.MeteredPlan) history.MeteredPlan {
 	child := history.MeteredPlan{
 		Name: fmt.Sprint(parent.Name, "/", len(parent.Children)), Budgets: parent.Budgets,
-		Detached: ws.draw(3) == 0, Lends: ws.draw(6) == 0, Steps: ws.makeMeteredSteps(true),
+		Detached: ws.draw(3) == 0, Lends: ws.draw(6) == 0, Steps: ws.makeMeteredSteps(),
 	}
 	if child.Lends {
 		// Only one of these may borrow the job's slot, and the key has too few for the others.
@@ -40,22 +40,15 @@ func (ws *Workers) makeMeteredChild(parent *history.MeteredPlan) history.Metered
 	return child
 }
 
-// makeMeteredSteps generates steps that run in parallel. Inner steps take their keys in any order, and
-// often those of the step around them.
-func (ws *Workers) makeMeteredSteps(outer bool) (steps []history.MeteredStep) {
+// makeMeteredSteps generates steps that run in parallel.
+func (ws *Workers) makeMeteredSteps() (steps []history.MeteredStep) {
 	const slot, rate, unit = history.SlotKey, history.RateKey, history.UnitKey
-	for range 1 + ws.draw(2) {
-		s := history.MeteredStep{
+	for range 1 + ws.draw(3) {
+		steps = append(steps, history.MeteredStep{
 			Keys:     drawOf(ws, nil, []string{slot}, []string{slot}, []string{rate}, []string{unit}, []string{slot, rate}, []string{rate, unit}, []string{unit, slot}),
 			Estimate: uint64(10 + ws.draw(35)),
-		}
-		switch shape := ws.draw(4); {
-		case shape == 0:
-			s.Once = true
-		case shape == 1 && outer:
-			s.Inner = ws.makeMeteredSteps(false)
-		}
-		steps = append(steps, s)
+			Once:     ws.draw(4) == 0,
+		})
 	}
 	return steps
 }
@@ -70,7 +63,7 @@ func estimateOfTree(plan history.MeteredPlan) uint64 {
 
 func estimateOfSteps(steps []history.MeteredStep) (sum uint64) {
 	for _, s := range steps {
-		sum += s.Estimate + estimateOfSteps(s.Inner)
+		sum += s.Estimate
 	}
 	return sum
 }

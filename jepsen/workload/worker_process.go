@@ -39,10 +39,10 @@ type workerProcess struct {
 	garbled error
 }
 
-// handlerCall identifies a history.Attempt.
+// handlerCall identifies a history.Attempt. The time lets the checker see a second call under one lease.
 type handlerCall struct {
-	token uint64
-	pass  int
+	token   uint64
+	beganNs int64
 }
 
 // leaseHandle identifies a history.Hold.
@@ -117,7 +117,7 @@ func (p *workerProcess) listen(out io.Reader) error {
 			continue
 		}
 		if a := m.TreeAttempt; a != nil {
-			p.treeAttempts[handlerCall{a.Token, a.Pass}] = *a
+			p.treeAttempts[handlerCall{a.Token, a.BeganNs}] = *a
 			p.treeStartNs.Store(max(p.treeStartNs.Load(), a.BeganNs))
 			continue
 		}
@@ -130,9 +130,9 @@ func (p *workerProcess) listen(out io.Reader) error {
 			continue
 		}
 		a := *m.Attempt
-		call := handlerCall{a.Token, a.Pass}
+		call := handlerCall{a.Token, a.BeganNs}
 		for _, e := range a.Effects[len(p.attempts[call].Effects):] {
-			if p.plan(a.Job).Asks(e.Act) {
+			if p.plan(a.Job).Does(e.Act, history.Question) {
 				p.people.Go(func() { p.answer(a.Job, e.Value) })
 			}
 		}

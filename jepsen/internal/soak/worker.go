@@ -21,7 +21,8 @@ import (
 const WorkerCommand = "soak-worker"
 
 const (
-	childKind, signalName, streamName = "uppercase", "word", "out"
+	// The SDKs have another kind of child, because Go workers would get all the jobs of a shared one.
+	childKind, signalName, streamName = "uppercase-go", "word", "out"
 
 	leaseTTL = 5 * time.Second
 )

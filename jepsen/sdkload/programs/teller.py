@@ -73,7 +73,7 @@ def use_sqlalchemy() -> Transact:
         with sessions() as session:
             for transfer in plan["transfers"]:
                 session.execute(select(func.order_transfer(cast(transfer, JSONB))))
-                id = database.submit(session, KIND, transfer, **options(transfer))
+                id = database.submit(session, transfer["kind"], transfer, **options(transfer))
                 for value in transfer["signals"]:
                     database.signal(session, id, SIGNAL, value)
             time.sleep(plan["hold_ms"] / 1000)
@@ -113,7 +113,8 @@ def use_async_sqlalchemy() -> Transact:
         async with engine.connect() as connection:
             for transfer in plan["transfers"]:
                 await connection.execute(select(func.order_transfer(cast(transfer, JSONB))))
-                id = await database.submit(connection, KIND, transfer, **options(transfer))
+                kind = transfer["kind"]
+                id = await database.submit(connection, kind, transfer, **options(transfer))
                 for value in transfer["signals"]:
                     await database.signal(connection, id, SIGNAL, value)
             await asyncio.sleep(plan["hold_ms"] / 1000)
@@ -156,7 +157,7 @@ def use_django() -> Transact:
         with transaction.atomic():
             for transfer in plan["transfers"]:
                 query("SELECT order_transfer(%s)", transfer)
-                id = database.submit(KIND, transfer, **options(transfer))
+                id = database.submit(transfer["kind"], transfer, **options(transfer))
                 for value in transfer["signals"]:
                     database.signal(id, SIGNAL, value)
             time.sleep(plan["hold_ms"] / 1000)

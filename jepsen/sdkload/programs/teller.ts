@@ -7,6 +7,7 @@ import pg from "pg";
 
 interface Transfer {
   serial: string;
+  kind: string;
   signals: string[];
 }
 
@@ -36,7 +37,7 @@ function post(run: Run, transfer: Transfer, step: string, note: string): Promise
   });
 }
 
-const job = app.job("transfer", { version: 1 }, async (run, transfer: Transfer) => {
+app.job("transfer", { version: 1 }, async (run, transfer: Transfer) => {
   const signals: string[] = [];
   for (const index of transfer.signals.keys()) {
     signals.push(await run.scope(String(index), () => run.waitFor<string>("approval")));
@@ -48,7 +49,7 @@ const job = app.job("transfer", { version: 1 }, async (run, transfer: Transfer) 
 async function order(tx: pg.PoolClient, transfer: Transfer): Promise<void> {
   const outbox = app.outbox(tx);
   await tx.query("SELECT order_transfer($1)", [transfer]);
-  const id = await outbox.submit(job, transfer, { ...retries, serialKey: transfer.serial || undefined });
+  const id = await outbox.submit(transfer.kind, transfer, { ...retries, serialKey: transfer.serial || undefined });
   for (const value of transfer.signals) await outbox.signal(id, "approval", value);
 }
 
