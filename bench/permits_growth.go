@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -129,14 +127,14 @@ func (h *holdfastRuns) runAtOnce(ctx context.Context, steps, slots int) (_ time.
 	var ran atomic.Int64
 	w := work.NewWorker(h.client, work.WithLogger(errorsOnly))
 	work.Handle(w, "wide", func(ctx context.Context, run *work.Run, _ any) (any, error) {
-		var running errgroup.Group
-		for i := range steps {
-			running.Go(func() error {
-				_, err := work.Do(ctx, run, strconv.Itoa(i), func(context.Context) (int64, error) { return ran.Add(1), nil }, options...)
-				return err
+		branches := make([]*work.Future[int64], steps)
+		for i := range branches {
+			branches[i] = work.Go(ctx, run, func(ctx context.Context) (int64, error) {
+				return work.Do(ctx, run, strconv.Itoa(i), func(context.Context) (int64, error) { return ran.Add(1), nil }, options...)
 			})
 		}
-		return nil, running.Wait()
+		_, err := work.All(ctx, branches...)
+		return nil, err
 	})
 	stop := startWorker(ctx, w)
 	defer func() { err = errors.Join(err, stop()) }()

@@ -74,15 +74,15 @@ func TestStepsThatAreRetriedInPlace(t *testing.T) {
 func TestAStepThatRunsOutOfAttempts(t *testing.T) {
 	unavailable := errors.New("unavailable")
 	for _, c := range []struct {
-		name          string
-		attempts      uint64
-		err           error
-		nested, fails bool
+		name            string
+		attempts        uint64
+		err             error
+		inBranch, fails bool
 	}{
 		{name: "one attempt", attempts: 1, err: unavailable},
-		{name: "one attempt of an inner step", attempts: 1, err: unavailable, nested: true},
+		{name: "one attempt in a branch", attempts: 1, err: unavailable, inBranch: true},
 		{name: "more attempts than faults", attempts: 3, err: unavailable, fails: true},
-		{name: "more attempts of an inner step", attempts: 3, err: unavailable, nested: true, fails: true},
+		{name: "more attempts in a branch", attempts: 3, err: unavailable, inBranch: true, fails: true},
 		{name: "a step that gives up early", attempts: 3, err: work.Fail("gave_up", unavailable), fails: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -91,8 +91,8 @@ func TestAStepThatRunsOutOfAttempts(t *testing.T) {
 					charge := func(ctx context.Context) (any, error) {
 						return work.Do(ctx, run, "charge", func(context.Context) (any, error) { return nil, c.err }, work.StepAttempts(c.attempts))
 					}
-					if c.nested {
-						return work.Do(ctx, run, "order", charge)
+					if c.inBranch {
+						return work.Go(ctx, run, charge).Await(ctx)
 					}
 					return charge(ctx)
 				})
