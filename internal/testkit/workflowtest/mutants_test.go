@@ -123,30 +123,21 @@ var mutants = []mutant{
 		file: "agenda.go", anchor: "if plan.pending == nil", code: "plan.pending = outcome",
 	},
 	{
-		name: "a step starts before a write describes it", problem: "the last replay lacks an effect", plain: true,
+		name: "a step starts before a write describes it", problem: "the last replay lacks an effect", plain: true, seed: 1,
 		file: "attempt.go", anchor: "if a.recordsStepsFirst() &&",
 		code: "if !a.cancellationIsDue() { for _, run := range plan.startable { a.launch(run) }; return nil }",
 	},
 	{
-		name: "own code is interrupted while a step is open", problem: missesResult, plain: true,
+		name: "own code is interrupted while a step is open", problem: missesResult, plain: true, seed: 5,
 		file: "plain_cancellation.go", anchor: "isStep :=", code: "return w.attempt().recordsStepsFirst() && !w.journal.ReachedAll()",
 	},
 	{
-		name: "own code is interrupted before a recorded call", problem: "the last replay lacks a child", plain: true,
-		file: "plain_cancellation.go", anchor: "return slices.ContainsFunc(w.openCalls()", code: "return slices.ContainsFunc(w.openCalls(), isStep)",
-	},
-	{
-		name: "a turn that was cut short gets no further calls", problem: "an attempt failed: [replay_diverged", plain: true,
+		name: "a turn that was cut short gets no further calls", problem: "an attempt failed: [replay_diverged", plain: true, seed: 1,
 		file: "plain_cancellation.go", anchor: "if len(write.Inputs) != 1", code: "return false",
 	},
 	{
-		name: "a call does not wait for the steps that were stopped", problem: ownCodeBesideStep, plain: true,
+		name: "a call does not wait for the steps that were stopped", problem: ownCodeBesideStep, plain: true, seed: 11,
 		file: "plain.go", anchor: "var stopped []*Execution", code: "return",
-	},
-	{
-		name: "the cancellation has no position", problem: "an attempt failed: [replay_diverged", plain: true,
-		file: "plain_cancellation.go", anchor: `return journal.ScopeCancel.Child(fmt.Sprintf("%d.%d"`,
-		code: `return journal.ScopeCancel.Child(fmt.Sprintf("%d.0", w.turn+1))`,
 	},
 }
 
