@@ -251,43 +251,12 @@ func TestPreviousRelease_WorkersShareASchedule(t *testing.T) {
 	}
 }
 
-// TestPreviousRelease_WorkersShareJournals moves suspended jobs between the release's worker and today's,
-// in both directions.
-func TestPreviousRelease_WorkersShareJournals(t *testing.T) {
+func TestPreviousRelease_AnswersAQuestion(t *testing.T) {
 	t.Parallel()
-	source, _ := buildRelease(t, release.Newest())
-	released, today := buildWorker(t, source, "journals"), buildWorker(t, ".", "journals")
+	source, _ := buildRelease(t, release.V0_7)
+	released := buildWorker(t, source, "journals")
 	n := startOneNode(t, binary, fsm.NewestFormat)
-
-	// The AwaitChild jobs record the result of this child before the handover.
-	runHandler(t, n.Client, "finished-child", func(context.Context, *work.Run, any) (string, error) { return "early", nil })
-	awaitResult[string](t, n.Client, "finished-child")
-
-	for _, calls := range [][2]string{{"Step", "Step"}, {"Step", "Do"}, {"Do", "Do"}} {
-		old, current := journalWorker{released, calls[0]}, journalWorker{today, calls[1]}
-		up, down := "upgrade-"+old.call+"-to-"+current.call, "downgrade-"+current.call+"-to-"+old.call
-		t.Run(up, func(t *testing.T) { handOver(t, n, up, old, current) })
-		t.Run(down, func(t *testing.T) { handOver(t, n, down, current, old) })
-	}
-	t.Run("its Answer answers a Question", func(t *testing.T) { answerAQuestion(t, n.Client, n.addr, released) })
-}
-
-// handOver submits one job for each kind of wait. The first worker runs them up to the wait, and the
-// second finishes them.
-func handOver(t *testing.T, n oneNode, kind string, first, second journalWorker) {
-	ctx := t.Context()
-	for _, wait := range journalWaits {
-		_, err := work.Submit(ctx, n.Client, kind, wait, work.ID(kind+"-"+wait))
-		noError(t, err)
-	}
-	submitJob(t, n.Client, kind+"-child", kind+"-AwaitChild-child")
-	noError(t, work.Signal(ctx, n.Client, kind+"-WaitFor", "approve", "early"))
-
-	stop := startWorker(t, first.program, "first", n.addr, kind, first.call)
-	for _, wait := range journalWaits {
-		awaitSuspension(t, n.Client, kind+"-"+wait)
-	}
-	resumeJournals(t, n, kind, journalWaits, second, stop())
+	answerAQuestion(t, n.Client, n.addr, released)
 }
 
 // answerAQuestion lets the Answer of a released binary answer a Question, at the top level and in a

@@ -13,20 +13,20 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
-
-// journalWorker is a build of testdata/journals, and the call that it uses for uniquely named steps.
-type journalWorker struct{ program, call string }
 
 // journalWaits are the ways in which a job of testdata/journals can wait. Each job has the ID KIND-WAIT.
 var journalWaits = []string{"Sleep", "WaitFor", "AwaitChild", "Ask"}
 
-// TestStoredData_JournalsResume finishes the jobs that a release's worker has suspended. Their kind names
-// the call that has recorded their steps, and the call that replays them.
+// TestStoredData_JournalsResume finishes the jobs that a release's worker has suspended. They count their steps,
+// so today's worker leaves them to one of 0.7.0. Their kind names the call that has recorded their steps, and
+// the call that replays them.
 func TestStoredData_JournalsResume(t *testing.T) {
 	t.Parallel()
-	program := buildWorker(t, ".", "journals")
+	source, _ := buildRelease(t, release.V0_7)
+	program := buildWorker(t, source, "journals")
 	for _, r := range recordedOnce {
 		t.Run(r.Version, func(t *testing.T) {
 			t.Parallel()
@@ -39,8 +39,7 @@ func TestStoredData_JournalsResume(t *testing.T) {
 			}
 			n := startReleasedNode(t, r.Name()+".journals.zip", ".", 0)
 			for _, kind := range kinds {
-				_, call, _ := strings.Cut(kind, "-to-")
-				resumeJournals(t, n.oneNode, kind, waits, journalWorker{program, call}, readText(t, n.dir, kind+".txt"))
+				resumeJournals(t, n.oneNode, kind, waits, program, readText(t, n.dir, kind+".txt"))
 			}
 		})
 	}
@@ -48,7 +47,7 @@ func TestStoredData_JournalsResume(t *testing.T) {
 
 // resumeJournals finishes suspended jobs, given the output of the worker that ran them first. No step
 // may run twice.
-func resumeJournals(t *testing.T, n oneNode, kind string, waits []string, second journalWorker, output string) {
+func resumeJournals(t *testing.T, n oneNode, kind string, waits []string, program, output string) {
 	ctx := t.Context()
 	id := func(wait string) string { return kind + "-" + wait }
 	noError(t, work.Signal(ctx, n.Client, id("WaitFor"), "approve", "late"))
@@ -59,7 +58,10 @@ func resumeJournals(t *testing.T, n oneNode, kind string, waits []string, second
 		noError(t, work.Answer(ctx, n.Client, id("Ask"), number, "yes"))
 	}
 
-	stop := startWorker(t, second.program, "second", n.addr, kind, second.call)
+	leaveToOlderWorker(t, n, kind, waits)
+
+	_, call, _ := strings.Cut(kind, "-to-")
+	stop := startWorker(t, program, "second", n.addr, kind, call)
 	values := map[string]string{"Sleep": "slept", "WaitFor": "early late", "AwaitChild": "early child", "Ask": "yes"}
 	var wantRuns []string
 	for _, wait := range waits {
@@ -79,6 +81,42 @@ func resumeJournals(t *testing.T, n oneNode, kind string, waits []string, second
 	slices.Sort(wantRuns)
 	if !slices.Equal(runs, wantRuns) {
 		t.Errorf("these steps ran:\n%s\nwant:\n%s", strings.Join(runs, "\n"), strings.Join(wantRuns, "\n"))
+	}
+}
+
+// leaveToOlderWorker checks that today's worker releases the jobs as they are, and that their journals have shown that.
+func leaveToOlderWorker(t *testing.T, n oneNode, kind string, waits []string) {
+	listed := n.outdatedJobs(t)
+	entries := func(id string) int {
+		events, err := registry.Collect(t.Context(), func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+			return n.EventsAfter(ctx, id, 0, page)
+		})
+		noError(t, err)
+		return len(slices.DeleteFunc(events, func(e registry.ProcessEvent) bool { return e.EventType != work.EventStep }))
+	}
+	stored := make(map[string]int)
+	for _, wait := range waits {
+		stored[kind+"-"+wait] = entries(kind + "-" + wait)
+	}
+	stop := runWorker(t, n.Client, func(w *work.Worker) {
+		work.Handle(w, kind, func(_ context.Context, run *work.Run, _ any) (any, error) {
+			t.Errorf("today's handler has got %s", run.ID())
+			return nil, nil
+		})
+		work.Handle(w, kind+"-child", func(context.Context, *work.Run, any) (string, error) { return "child", nil })
+	})
+	defer stop()
+	for id, want := range stored {
+		nodetest.Eventually(t, id+" is outdated", func() error {
+			job, err := n.GetProcess(t.Context(), id)
+			if err == nil && (job.Runs.Journal != registry.JournalTrace || job.Runs.LastFailure.Code != work.FailureJournalOutdated) {
+				return fmt.Errorf("it has %+v", job.Runs)
+			}
+			return err
+		})
+		if got := entries(id); got != want || !slices.Contains(listed, id) {
+			t.Errorf("%s has %d entries instead of %d, or is not among the listed jobs %q", id, got, want, listed)
+		}
 	}
 }
 

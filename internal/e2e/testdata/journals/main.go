@@ -1,5 +1,5 @@
-// This worker hands jobs over between releases. The journals in released/COMMIT.journals.zip come from
-// these handlers, so their steps and waits must stay as they are.
+// This worker builds only against releases up to 0.7.0. The journals in released/COMMIT.journals.zip come
+// from these handlers, so their steps and waits must stay as they are.
 //
 // Arguments: the worker's name ("first" or "second"), an address, the kind of the jobs, and the call
 // for uniquely named steps ("Step" or "Do"). It prints the job and the label of each step it runs.
