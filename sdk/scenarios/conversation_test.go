@@ -14,10 +14,8 @@ import (
 func TestAConversationChangesItsLanguage(t *testing.T) {
 	t.Parallel()
 	w := newWorldOf(t, 1)
-	names := languageNames()
 	tests := make(map[string]func(*testing.T))
-	for i, from := range names {
-		to := names[(i+1)%len(names)]
+	for from, to := range successors() {
 		tests[from+" to "+to] = func(t *testing.T) { handOverConversation(t, w, from, to) }
 	}
 	concurrently(t, 3, tests)

@@ -109,7 +109,7 @@ func TestDeployCheck_ManyJobs(t *testing.T) {
 		}
 	}
 	report, code := w.checkDeploy(t, "go", kind, []string{"SCENARIO_CHECKABLE=1"}, "--max-findings=5")
-	if found, rest := report.Counts[deploycheck.Repeats], report.Counts[deploycheck.Unchecked]; found < 5 || rest == 0 || found+rest != len(jobs) || code != 8 {
+	if found, rest := report.Counts[deploycheck.Diverges], report.Counts[deploycheck.Unchecked]; found < 5 || rest == 0 || found+rest != len(jobs) || code != 8 {
 		t.Errorf("got %v and the exit code %d, want the check to stop early", report.Counts, code)
 	}
 }
@@ -122,7 +122,7 @@ func TestDeployCheck_WorkerThatIgnoresIt(t *testing.T) {
 	command := []string{"env", "HOLDFAST_CHECK=", "HOLDFAST_ADDRS=" + w.cluster.Addrs()[0], os.Args[0]}
 	settings := []string{"SCENARIO_KIND=real", "SCENARIO_URL=" + w.url, "SCENARIO_LEASE_MS=30000"}
 	report, code := w.runCheck(t, append([]string{"--kind=real", "--start-timeout=2s", "--"}, command...), settings)
-	record := j.await("the job can be read", func(*registry.ProcessRecord) bool { return true })
+	record := j.record()
 	if findingOf(report, "").Verdict != deploycheck.Unchecked || code != 9 || record.Runs.Attempts > 0 {
 		t.Errorf("got %+v and the exit code %d; %s", report, code, j.describe())
 	}

@@ -27,6 +27,8 @@ type checkedJob struct {
 	reach func(*job)
 	// strict and lenient are the verdicts. The default is ok.
 	strict, lenient deploycheck.Verdict
+	// withTurns replaces strict in a language that records turns, where every job is strict.
+	withTurns deploycheck.Verdict
 	// names is a text that the verdict must contain.
 	names string
 }
@@ -71,7 +73,7 @@ func checkedJobs(kind, limit string) map[string]checkedJob {
 		"a new error":           {program: deploying(abc, a, fail), strict: deploycheck.Fails, lenient: deploycheck.Fails, names: "bug"},
 		"a submit outside of steps": {program: deploying(abc, a, op{Op: "submit", Kind: kind}, b, c, wait),
 			strict: deploycheck.Unchecked, lenient: deploycheck.Unchecked, names: "not allowed during a deploy check"},
-		"a wait inside a step": {program: ops(step("outer", a, wait)), strict: deploycheck.Partial, lenient: deploycheck.Partial, names: `"outer"`},
+		"a wait inside a step": {program: ops(step("outer", a, wait)), strict: deploycheck.Partial, lenient: deploycheck.Partial, withTurns: deploycheck.OK, names: `"outer"`},
 
 		"a step after the wait":    {program: deploying(abc, a, b, c, wait, step("new"))},
 		"code after the last call": {program: deploying([]op{a, step("slow")}, a, op{Op: "exit"}), scripts: never, reach: running("slow")},
@@ -136,7 +138,13 @@ func checkShapes(t *testing.T, w *world, language, kind string, settings ...stri
 	report, code := w.checkDeploy(t, language, kind, append(settings, "SCENARIO_CHECKABLE=1", "SCENARIO_CRON=@every 1s", "SCENARIO_SUBMIT=1"))
 	counts := make(map[deploycheck.Verdict]int)
 	for name, c := range cases {
-		want := map[string]deploycheck.Verdict{"strict": c.strict, "lenient": c.lenient}[kind]
+		if recordsTurns(language) && c.withTurns != "" {
+			c.strict = c.withTurns
+		}
+		want := c.lenient
+		if kind == "strict" || recordsTurns(language) {
+			want = c.strict
+		}
 		if want == "" {
 			want = deploycheck.OK
 		}

@@ -23,10 +23,8 @@ var workerFiles = map[string]string{"go": "worker_test.go", "python": "scenario_
 func TestPromptsAndDetailsAreStoredAlike(t *testing.T) {
 	t.Parallel()
 	w := newWorldOf(t, 1)
-	names := languageNames()
 	tests := make(map[string]func(*testing.T))
-	for i, from := range names {
-		to := names[(i+1)%len(names)]
+	for from, to := range successors() {
 		tests[from+" to "+to] = func(t *testing.T) { handOverApproval(t, w, from, to) }
 	}
 	concurrently(t, 3, tests)

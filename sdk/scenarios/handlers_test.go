@@ -39,6 +39,15 @@ func (w *world) submitter(t *testing.T, kind string) submitter {
 	return func(p program, s scripts, options ...work.Option) *job { return w.submit(t, kind, p, s, options...) }
 }
 
+// outerRuns counts the effects of a step with calls, whose function a trace enters again after each of its waits.
+func outerRuns(language string, waits int) int {
+	if recordsTurns(language) {
+		return 1
+	}
+	return 1 + waits
+}
+
+// handlerScenarios takes a kind that is named after its language.
 func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 	children := func(inputs ...program) op { return op{Op: "children", Name: "part", Kind: kind, Inputs: inputs} }
 	return map[string]func(*testing.T, submitter){
@@ -93,7 +102,7 @@ func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 			_, err := j.client.ContinueProcess(t.Context(), j.id, registry.Continuation{})
 			check(t, err)
 			j.completes(`["reserve", ["ok"]]`)
-			j.had(map[string]int{"reserve": 1, "order": 2, "charge": 3})
+			j.had(map[string]int{"reserve": 1, "order": outerRuns(kind, 1), "charge": 3})
 		},
 		"continue is rejected after a fallback": func(t *testing.T, submit submitter) {
 			j := submit(ops(caught(step("card")), step("invoice"), op{Op: "fail", Code: "broken", Final: new(true)}), scripts{"card": failsFirst(1, "declined", true)})
@@ -143,15 +152,15 @@ func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 		},
 		"a journal of several pages is replayed": func(t *testing.T, submit submitter) {
 			var large []op
-			s, want := scripts{}, map[string]int{"outer": 2}
+			s, want := scripts{}, map[string]int{"outer": outerRuns(kind, 1)}
 			for i := range 5 {
 				name := fmt.Sprint("page ", i)
 				large, s[name], want[name] = append(large, step(name)), returns(`"`+strings.Repeat("x", 900_000)+`"`), 1
 			}
-			j := submit(ops(caught(step("outer", append(large, signalWait("go"), op{Op: "fail", Code: "enough", Final: new(true)})...))), s)
+			j := submit(ops(step("outer", append(large, signalWait("go"), op{Op: "fail", Code: "enough", Final: new(true)})...)), s)
 			j.awaitSuspension()
 			j.signal("go", true)
-			j.completes(`[{"caught": "enough"}]`)
+			j.ends(registry.StateFailed, "enough")
 			j.had(want)
 		},
 		"a timer suspends the job": func(t *testing.T, submit submitter) {
@@ -317,21 +326,84 @@ func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 }
 
 // TestAJobChangesItsLanguage has one language write a journal with every type of call, and another
-// finish the job from it.
+// finish the job from it. A journal with turns stays in its language, and only a sequential trace is adopted.
 func TestAJobChangesItsLanguage(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "--value-store", t.TempDir())
 	tests := make(map[string]func(*testing.T))
 	for _, from := range languageNames() {
 		for _, to := range languageNames() {
-			if from != to || len(languageNames()) == 1 {
-				tests[from+" to "+to] = func(t *testing.T) { handOver(t, w, from, to, "", suspendAfterEveryCall, finishAfterEveryCall) }
-				tests[from+" to "+to+" with large values"] = func(t *testing.T) { handOver(t, w, from, to, "-large", suspendWithLargeValues, finishWithLargeValues) }
-				tests[from+" to "+to+" with text"] = func(t *testing.T) { takeOver(t, w, takeOverText, from+"-"+to+"-text", from, to) }
+			name := from + " to " + to
+			switch {
+			case from == to && !recordsTurns(from):
+				continue
+			case from != to && recordsTurns(from):
+				tests[name] = func(t *testing.T) { keepLanguage(t, w, from, to) }
+				continue
+			case from != to && recordsTurns(to):
+				tests[name] = func(t *testing.T) { handBack(t, w, from, to) }
+			default:
+				tests[name] = func(t *testing.T) { handOver(t, w, from, to, "", suspendAfterEveryCall, finishAfterEveryCall) }
+				tests[name+" with text"] = func(t *testing.T) { takeOver(t, w, takeOverText, from+"-"+to+"-text", from, to) }
 			}
+			tests[name+" with large values"] = func(t *testing.T) { handOver(t, w, from, to, "-large", suspendWithLargeValues, finishWithLargeValues) }
 		}
 	}
 	concurrently(t, 3, tests)
+}
+
+// keepLanguage has two ready jobs, of which the other language may take only the one that it has begun.
+func keepLanguage(t *testing.T, w *world, language, other string) {
+	kind := language + "-" + other
+	begin := func(language string) *job {
+		worker := w.start(t, language, kind)
+		j := w.submit(t, kind, ops(step("first"), signalWait("go"), step("last")), nil)
+		j.awaitSuspension()
+		worker.shutDown(t)
+		return j
+	}
+	traced, marked := begin(other), begin(language)
+	marked.signal("go", true)
+	traced.signal("go", true)
+	w.start(t, other, kind)
+	traced.completes(`["first", true, "last"]`)
+	marked.wasPassedOver()
+	w.start(t, language, kind)
+	marked.hadNoTrouble(marked.completes(`["first", true, "last"]`))
+	marked.had(map[string]int{"first": 1, "last": 1})
+}
+
+// wasPassedOver checks that the job has turns and is ready, but has not been claimed since its first attempt.
+func (j *job) wasPassedOver() {
+	j.t.Helper()
+	if runs := j.record().Runs; runs.Journal != registry.JournalTurns || runs.Parked != nil || runs.Attempts != 1 {
+		j.t.Fatalf("want a ready job with turns and one attempt; %s", j.describe())
+	}
+}
+
+// handBack has a journal that the second language cannot adopt.
+func handBack(t *testing.T, w *world, from, to string) {
+	kind := from + "-" + to
+	first := w.start(t, from, kind)
+	j := suspendAfterEveryCall(t, w, kind)
+	first.shutDown(t)
+	wakeAfterEveryCall(j)
+	j.stopsAsOutdated(func() { w.start(t, to, kind) })
+	w.start(t, from, kind)
+	j.hadNoTrouble(completesEveryCall(j, "2"))
+}
+
+// successors returns for each language the next one that can take its sequential jobs.
+func successors() map[string]string {
+	names := languageNames()
+	next := make(map[string]string)
+	for i, name := range names {
+		next[name] = names[(i+1)%len(names)]
+		if recordsTurns(name) {
+			next[name] = name
+		}
+	}
+	return next
 }
 
 func handOver(t *testing.T, w *world, from, to, suffix string, suspend func(*testing.T, *world, string) *job, finish func(*job)) {
@@ -364,19 +436,26 @@ func suspendAfterEveryCall(t *testing.T, w *world, kind string) *job {
 	return j
 }
 
-func finishAfterEveryCall(j *job) { finishWithVersion(j, "2") }
+func finishAfterEveryCall(j *job) {
+	wakeAfterEveryCall(j)
+	j.hadNoTrouble(completesEveryCall(j, "2"))
+}
 
-// finishWithVersion finishes a job of suspendAfterEveryCall, whose call "v" has returned this version.
-func finishWithVersion(j *job, version string) {
+func wakeAfterEveryCall(j *job) {
 	check(j.t, work.Answer(j.t.Context(), j.client, j.id, j.made("open")[0].Number, true))
 	j.signal("go", false)
+}
+
+// completesEveryCall awaits a job of suspendAfterEveryCall, whose call "v" has returned this version.
+func completesEveryCall(j *job, version string) registry.ProcessRecord {
 	record := j.completes(`[["inner"], "ok", {"caught": "declined"}, ` + version + `, null, [true, "timeout"], false, {"caught": "no_answer"},
 		[[9007199254740993], [2]], {"caught": "broken"}, [["x", true], ["y", false]], "last"]`)
 	j.had(map[string]int{"a/b": 1, "inner": 1, "flaky": 2, "card": 1, "refund": 1, "ignored": 1, "x": 1, "y": 1, "open": 1, "last": 1})
 	starts := slices.DeleteFunc(j.events(), func(e registry.ProcessEvent) bool { return !strings.HasPrefix(e.ReplayKey, "work.start:") })
-	if record.Runs.Failures > 0 || len(record.Runs.Warnings) > 0 || len(starts) != 10 {
+	if record.Runs.Failures > 0 || len(starts) != 10 {
 		j.t.Errorf("the workers disagree about the journal, which has %d starts: %s", len(starts), j.describe())
 	}
+	return record
 }
 
 var largeValue = `"` + strings.Repeat("é", registry.MaxJSONBytes/2) + `"`

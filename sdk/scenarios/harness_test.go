@@ -42,8 +42,6 @@ func TestMain(m *testing.M) {
 		err = serve()
 	case os.Getenv("SCENARIO_EMBEDDED") != "":
 		err = serveEmbedded(os.Getenv("SCENARIO_EMBEDDED"))
-	case os.Getenv("SCENARIO_REPORTS") != "":
-		err = serveReplays()
 	default:
 		os.Exit(runTests(m))
 	}
@@ -66,6 +64,10 @@ func languages() map[string][]string {
 }
 
 func languageNames() []string { return slices.Sorted(maps.Keys(languages())) }
+
+// recordsTurns reports whether the language replays a plain job with the engine for workflows. The others
+// follow a trace, as all languages did up to 0.7.0.
+func recordsTurns(language string) bool { return language == "go" }
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -287,6 +289,11 @@ func (j *job) await(what string, met func(*registry.ProcessRecord) bool) (record
 	return record
 }
 
+func (j *job) record() registry.ProcessRecord {
+	j.t.Helper()
+	return j.await("the job can be read", func(*registry.ProcessRecord) bool { return true })
+}
+
 func (j *job) awaitSuspension() registry.ProcessRecord {
 	j.t.Helper()
 	return j.await("the job is suspended", func(r *registry.ProcessRecord) bool { return r.Runs.Parked != nil })
@@ -308,16 +315,20 @@ func (j *job) completes(want string) registry.ProcessRecord {
 	return j.ends(registry.StateCompleted, want)
 }
 
+func (j *job) countEachEffect() map[string]int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	counts := make(map[string]int)
+	for name, made := range j.effects {
+		counts[name] = len(made)
+	}
+	return counts
+}
+
 // had checks how often each effect was made, and that there was no other.
 func (j *job) had(want map[string]int) {
 	j.t.Helper()
-	j.mu.Lock()
-	got := make(map[string]int)
-	for name, made := range j.effects {
-		got[name] = len(made)
-	}
-	j.mu.Unlock()
-	if !maps.Equal(got, want) {
+	if got := j.countEachEffect(); !maps.Equal(got, want) {
 		j.t.Errorf("the effects are %v, want %v; %s", got, want, j.describe())
 	}
 }
@@ -372,7 +383,7 @@ func (j *job) describe() string {
 	record, _ := j.client.GetProcess(j.t.Context(), j.id)
 	status, _ := json.Marshal(record.Status)
 	runs, _ := json.Marshal(record.Runs)
-	text := fmt.Sprintf("the job is %.600s after %.900s", status, runs)
+	text := fmt.Sprintf("%s is %.600s after %.1500s", j.id, status, runs)
 	for _, event := range j.events() {
 		text += fmt.Sprintf("\n\t%s %.200s", event.ReplayKey, event.Payload)
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"maps"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -30,7 +31,7 @@ func TestPermits(t *testing.T) {
 }
 
 func permitScenarios(w *world, kind string) map[string]func(*testing.T, submitter) {
-	return map[string]func(*testing.T, submitter){
+	scenarios := map[string]func(*testing.T, submitter){
 		"a step waits for a slot, and suspends its job": func(t *testing.T, submit submitter) {
 			key, g := w.keyWithOneSlot(t), newGate()
 			holder := submit(ops(limited(key, step("call"))), scripts{"call": g.then(returns("1"))})
@@ -43,20 +44,18 @@ func permitScenarios(w *world, kind string) map[string]func(*testing.T, submitte
 				t.Errorf("the job took %+v", runs)
 			}
 		},
-		"steps borrow the slot of their job and outer step": func(t *testing.T, submit submitter) {
+		"steps borrow the slot of their job": func(t *testing.T, submit submitter) {
 			key := w.keyWithOneSlot(t)
-			inner := parallel([]op{limited(key, step("a"))}, []op{limited(key, step("b"))})
-			j := submit(ops(limited(key, step("outer", inner))), nil, work.LimitKeys(key))
-			j.completes(`[[[["a"], ["b"]]]]`)
+			branches := parallel([]op{limited(key, step("a"))}, []op{limited(key, step("b"))})
+			submit(ops(branches), nil, work.LimitKeys(key)).completes(`[[["a"], ["b"]]]`)
 		},
-		"a suspension frees the slot of an outer step, and charges its usage": func(t *testing.T, submit submitter) {
-			key := w.keyWithOneSlot(t)
-			j := submit(ops(limited(key, estimated(10, step("outer", signalWait("go"))))), scripts{"outer": uses(3)})
+		"a canceled job cleans up beyond its budget": func(t *testing.T, submit submitter) {
+			p := program{Ops: []op{estimated(10, step("book")), signalWait("paid")}, Cleanup: []op{estimated(10, step("undo"))}}
+			j := submit(p, nil, work.Budget(tokens(10)), work.CleanupTimeout(milliseconds(day)))
 			j.awaitSuspension()
-			submit(ops(limited(key, step("other"))), nil).completes(`["other"]`)
-			j.signal("go", true)
-			j.completes(`[[true]]`)
-			j.used("tokens=6", "tokens=6")
+			check(t, work.Cancel(t.Context(), w.client, j.id, "enough"))
+			j.ends(registry.StateCancelled, "")
+			j.used("tokens=20", "tokens=20")
 		},
 		"a step pauses its key for other jobs": func(t *testing.T, submit submitter) {
 			key := w.keyWithOneSlot(t)
@@ -97,14 +96,6 @@ func permitScenarios(w *world, kind string) map[string]func(*testing.T, submitte
 			j.completes(`["ok", "ok", [["spend"]]]`)
 			j.used("tokens=321", "tokens=1321")
 		},
-		"a canceled job enters an outer step, and cleans up beyond its budget": func(t *testing.T, submit submitter) {
-			p := program{Ops: []op{estimated(10, step("book", signalWait("paid")))}, Cleanup: []op{estimated(10, step("undo"))}}
-			j := submit(p, nil, work.Budget(tokens(10)), work.CleanupTimeout(milliseconds(day)))
-			j.awaitSuspension()
-			check(t, work.Cancel(t.Context(), w.client, j.id, "enough"))
-			j.await("the job is canceled", func(r *registry.ProcessRecord) bool { return r.Status.State == registry.StateCancelled })
-			j.used("tokens=30", "tokens=30")
-		},
 		"an at-most-once step has one attempt, and makes no calls": func(t *testing.T, submit submitter) {
 			slow := op{Op: "step", Name: "slow", TimeoutMs: 200}
 			j := submit(ops(caught(atMostOnce(step("flaky"))), caught(atMostOnce(slow))), scripts{"flaky": failsFirst(1, "busy", false), "slow": newGate().then(returns("1"))})
@@ -112,6 +103,38 @@ func permitScenarios(w *world, kind string) map[string]func(*testing.T, submitte
 			nested := submit(ops(atMostOnce(step("outer", step("inner")))), nil)
 			nested.ends(registry.StateFailed, work.FailureInvalidStep)
 			nested.had(map[string]int{"outer": 1})
+		},
+	}
+	if !recordsTurns(kind) {
+		maps.Copy(scenarios, outerStepScenarios(w))
+	}
+	return scenarios
+}
+
+func outerStepScenarios(w *world) map[string]func(*testing.T, submitter) {
+	return map[string]func(*testing.T, submitter){
+		"steps borrow the slot of their job and outer step": func(t *testing.T, submit submitter) {
+			key := w.keyWithOneSlot(t)
+			inner := parallel([]op{limited(key, step("a"))}, []op{limited(key, step("b"))})
+			j := submit(ops(limited(key, step("outer", inner))), nil, work.LimitKeys(key))
+			j.completes(`[[[["a"], ["b"]]]]`)
+		},
+		"a suspension frees the slot of an outer step, and charges its usage": func(t *testing.T, submit submitter) {
+			key := w.keyWithOneSlot(t)
+			j := submit(ops(limited(key, estimated(10, step("outer", signalWait("go"))))), scripts{"outer": uses(3)})
+			j.awaitSuspension()
+			submit(ops(limited(key, step("other"))), nil).completes(`["other"]`)
+			j.signal("go", true)
+			j.completes(`[[true]]`)
+			j.used("tokens=6", "tokens=6")
+		},
+		"a canceled job enters an outer step, and cleans up beyond its budget": func(t *testing.T, submit submitter) {
+			p := program{Ops: []op{estimated(10, step("book", signalWait("paid")))}, Cleanup: []op{estimated(10, step("undo"))}}
+			j := submit(p, nil, work.Budget(tokens(10)), work.CleanupTimeout(milliseconds(day)))
+			j.awaitSuspension()
+			check(t, work.Cancel(t.Context(), w.client, j.id, "enough"))
+			j.await("the job is canceled", func(r *registry.ProcessRecord) bool { return r.Status.State == registry.StateCancelled })
+			j.used("tokens=30", "tokens=30")
 		},
 	}
 }

@@ -57,7 +57,7 @@ func buildWorkloads(t *testing.T, language string, oldSource, newSource source) 
 		{"old-payroll-" + language, oldPayroll, newPayroll, payrollWorkflow},
 		{"new-payroll-" + language, newPayroll, oldPayroll, payrollWorkflow},
 	}
-	if language == "go" { // today's worker takes plain jobs only after the last restart, and never passes them back
+	if recordsTurns(language) { // today's worker takes plain jobs only after the last restart, and never passes them back
 		return workloads
 	}
 	return append(workloads, workload{"new-" + language, newPlain, oldPlain, plainJob("new-" + language)})
@@ -175,4 +175,30 @@ func (l *jobLoad) finishSuspended() {
 	l.startWorker(l.t, l.successor, l.kind)
 	finishFrom(1)
 	l.t.Logf("%d jobs of the kind %s have finished", int(l.finished.Load())+len(l.suspended), l.kind)
+}
+
+// separateJournals checks that the old worker drains a job which the new one cannot adopt, and never gets
+// a job which that has written to.
+func (u *upgrade) separateJournals(oldWorker, newWorker workerCommand) {
+	const kind = "separated"
+	t := u.t
+	old := u.startWorker(t, oldWorker, kind)
+	outdated := u.submit(t, kind, ops(step("outer", step("inner")), signalWait("go"), step("last")), nil)
+	outdated.awaitSuspension()
+	old.shutDown(t)
+
+	today := u.startWorker(t, newWorker, kind)
+	outdated.stopsAsOutdated(func() { outdated.signal("go", true) })
+	marked := u.submit(t, kind, ops(step("first"), signalWait("go"), step("last")), nil)
+	marked.awaitSuspension()
+	today.shutDown(t)
+	marked.signal("go", true)
+
+	u.startWorker(t, oldWorker, kind)
+	outdated.hadNoTrouble(outdated.completes(`[["inner"], true, "last"]`))
+	outdated.had(map[string]int{"outer": 1, "inner": 1, "last": 1})
+	marked.wasPassedOver()
+	u.startWorker(t, newWorker, kind)
+	marked.hadNoTrouble(marked.completes(`["first", true, "last"]`))
+	marked.had(map[string]int{"first": 1, "last": 1})
 }

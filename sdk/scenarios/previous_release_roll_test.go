@@ -52,6 +52,11 @@ func TestPreviousRelease_Roll(t *testing.T) {
 
 	u.finishLocks()
 	u.finishJobs()
+	for _, load := range u.loads {
+		if load.kind == "old-go" {
+			u.separateJournals(load.worker, load.successor)
+		}
+	}
 	u.verifyReplicas()
 }
 

@@ -174,11 +174,19 @@ func finishStrictJob(t *testing.T, w *world, language string, recorded recordedJ
 		t.Fatalf("the job has the handler version %d", version)
 	}
 	j.signal("go", true)
-	w.start(t, language, language, strict)
+	start := func() { w.start(t, language, language, strict) }
+	if recordsTurns(language) {
+		j.stopsAsOutdated(start)
+		j.releaseLeniently()
+	} else {
+		start()
+	}
 	record := j.completes(`["first", "ok", {"caught": "declined"}, null, [["slow", "after slow"], ["fast", "after fast"]], [[1], [2]], ["inner", true], "last"]`)
 	// Only the step around the wait has no result yet, so only it runs again.
 	j.had(map[string]int{"first": 1, "flaky": 2, "card": 1, "slow": 1, "after slow": 1, "fast": 1, "after fast": 1, "outer": 2, "inner": 1, "last": 1})
-	j.keptKey("outer")
+	if !recordsTurns(language) { // whose corrected code has another step in that place
+		j.keptKey("outer")
+	}
 	j.hadNoTrouble(record)
 }
 
@@ -199,7 +207,7 @@ func finishJobsWithHints(t *testing.T, w *world, python string, recorded map[str
 
 func (j *job) hadNoTrouble(record registry.ProcessRecord) {
 	j.t.Helper()
-	if record.Runs.Failures > 0 || len(record.Runs.Warnings) > 0 {
+	if record.Runs.Failures > 0 || len(record.Runs.Warnings) > 0 && !record.Runs.Lenient {
 		j.t.Errorf("the job has failures or warnings: %s", j.describe())
 	}
 }

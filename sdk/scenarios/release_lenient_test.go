@@ -47,9 +47,14 @@ func TestReleasedLenientJobsResume(t *testing.T) {
 					everyCall := w.adopt(t, recorded[language+afterEveryCall])
 					large := w.adopt(t, recorded[language+withLargeValues])
 					killed := w.adopt(t, recorded[language+killedInStep])
-					version := storedVersion(everyCall)
-					w.start(t, language, language)
-					finishWithVersion(everyCall, version)
+					wakeAfterEveryCall(everyCall)
+					if recordsTurns(language) {
+						finishByNames(t, w, language, everyCall, killed)
+					} else {
+						version := storedVersion(everyCall)
+						w.start(t, language, language)
+						everyCall.hadNoTrouble(completesEveryCall(everyCall, version))
+					}
 					finishWithLargeValues(large)
 					killed.completes(`[null, [null], [null, "slow", null]]`)
 					killed.wrote("abcd")
@@ -59,6 +64,18 @@ func TestReleasedLenientJobsResume(t *testing.T) {
 			}
 		})
 	}
+}
+
+// finishByNames has two jobs with calls inside steps. The journal of the killed one has no such call yet, so corrected
+// code adopts it. The outer step of the other has a result, so unchanged code can finish that job leniently.
+func finishByNames(t *testing.T, w *world, language string, everyCall, killed *job) {
+	var corrected *worker
+	everyCall.stopsAsOutdated(func() { corrected = w.start(t, language, language) })
+	killed.completesWithTurns()
+	corrected.shutDown(t)
+	w.start(t, language, language, "SCENARIO_NESTS=1")
+	everyCall.releaseLeniently()
+	completesEveryCall(everyCall, "2")
 }
 
 // storedVersion returns what the call "v" returned when the fixture was recorded. That is 0 instead of

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -17,14 +18,16 @@ var plainShapes = map[string]struct {
 	result string
 	// steps run once each. The function of an open step runs again in every attempt, and has no effect.
 	steps []string
+	// sequential means that an engine with turns adopts the journal, and allowed that it could make the calls.
+	sequential, allowed bool
 }{
-	"sequence":    {`["first", "second", "charge"]`, []string{"first", "second"}},
-	"map":         {`["ann", "bob", "eve", "charge"]`, []string{"ann", "bob", "eve"}},
-	"open-map":    {`["ann", "charge", "eve"]`, []string{"ann", "bob", "eve"}},
-	"overlap":     {`["fast", "slow", "charge"]`, []string{"slow", "fast"}},
-	"nested":      {`["outer", "inner", "charge"]`, []string{"outer", "inner"}},
-	"open-nested": {`["inner", "charge"]`, []string{"inner"}},
-	"timeout":     {`["fallback", "charge"]`, []string{"hang", "fallback"}},
+	"sequence":    {`["first", "second", "charge"]`, []string{"first", "second"}, true, true},
+	"map":         {`["ann", "bob", "eve", "charge"]`, []string{"ann", "bob", "eve"}, false, true},
+	"open-map":    {`["ann", "charge", "eve"]`, []string{"ann", "bob", "eve"}, false, true},
+	"overlap":     {`["fast", "slow", "charge"]`, []string{"slow", "fast"}, false, false},
+	"nested":      {`["outer", "inner", "charge"]`, []string{"outer", "inner"}, false, true},
+	"open-nested": {`["inner", "charge"]`, []string{"inner"}, false, false},
+	"timeout":     {`["fallback", "charge"]`, []string{"hang", "fallback"}, false, false},
 }
 
 // plainVersions has the handler version for each suffix of a kind.
@@ -91,39 +94,90 @@ func TestReleasedPlainJobsFinish(t *testing.T) {
 			t.Run(r.Name()+"/"+language, func(t *testing.T) {
 				w, recorded := openFixture(t, r.Name()+".plain.zip")
 				w.startWorker(t, worker, language)
-				tests := make(map[string]func(*testing.T))
+				var jobs []releasedPlainJob
 				for shape := range plainShapes {
 					for suffix, version := range plainVersions {
 						kind := language + "-" + shape + suffix
-						tests[shape+suffix+suspendedAtSignal] = func(t *testing.T) {
-							j := w.adopt(t, recorded[kind+suspendedAtSignal])
-							j.awaitSuspension()
-							j.signal("go", true)
-							finishPlainJob(j, shape, version, 1)
-						}
-						tests[shape+suffix+failedAtCharge] = func(t *testing.T) {
-							j := w.adopt(t, recorded[kind+failedAtCharge])
-							j.ends(registry.StateFailed, "declined")
-							_, err := w.client.ContinueProcess(t.Context(), j.id, registry.Continuation{})
-							check(t, err)
-							finishPlainJob(j, shape, version, 2)
-						}
+						jobs = append(jobs, releasedPlainJob{w.adopt(t, recorded[kind+suspendedAtSignal]), shape, version, false})
+						jobs = append(jobs, releasedPlainJob{w.adopt(t, recorded[kind+failedAtCharge]), shape, version, true})
 					}
 				}
-				concurrently(t, 8, tests)
+				for _, j := range jobs {
+					j.resume(language)
+				}
+				if recordsTurns(language) {
+					released := source{root: releasetest.Checkout(t, r)}
+					w.startWorker(t, released.application(t, language, "plain_worker"), language)
+				}
+				for _, j := range jobs {
+					j.finish(language)
+				}
 			})
 		}
 	}
 }
 
-func finishPlainJob(j *job, shape string, version uint32, charges int) {
-	record := j.completes(plainShapes[shape].result)
-	j.hadNoTrouble(record)
-	if runs := record.Runs; runs.HandlerVersion != version || runs.Workflow != "" {
-		j.t.Errorf("want a plain job of version %d; %s", version, j.describe())
+type releasedPlainJob struct {
+	*job
+	shape   string
+	version uint32
+	failed  bool
+}
+
+// finishesByNames selects half of the outdated jobs whose calls are still allowed. The release's worker drains the others.
+func (j releasedPlainJob) finishesByNames() bool {
+	shape := plainShapes[j.shape]
+	return !shape.sequential && shape.allowed && j.version == 0
+}
+
+// resume gives the job to today's worker, and returns when that has finished it, or left it to the release's.
+func (j releasedPlainJob) resume(language string) {
+	if j.failed {
+		j.ends(registry.StateFailed, "declined")
+	} else {
+		j.awaitSuspension()
 	}
-	want := map[string]int{"charge": charges}
-	for _, name := range plainShapes[shape].steps {
+	wake := func() {
+		if !j.failed {
+			j.signal("go", true)
+			return
+		}
+		_, err := j.client.ContinueProcess(j.t.Context(), j.id, registry.Continuation{})
+		check(j.t, err)
+	}
+	if !recordsTurns(language) {
+		wake()
+		return
+	}
+	if plainShapes[j.shape].sequential {
+		if reason := j.unadoptable(); reason != "" {
+			j.t.Errorf("%s is listed because of %s", j.id, reason)
+		}
+		wake()
+	} else {
+		j.stopsAsOutdated(wake)
+	}
+	if j.finishesByNames() {
+		j.releaseLeniently()
+	}
+	if plainShapes[j.shape].sequential || j.finishesByNames() {
+		j.completes(plainShapes[j.shape].result)
+	}
+}
+
+func (j releasedPlainJob) finish(language string) {
+	shape := plainShapes[j.shape]
+	record := j.completes(shape.result)
+	j.hadNoTrouble(record)
+	hasTurns := recordsTurns(language) && (shape.sequential || j.finishesByNames())
+	if runs := record.Runs; runs.HandlerVersion != j.version || runs.Workflow != "" || hasTurns != (runs.Journal == registry.JournalTurns) {
+		j.t.Errorf("want a plain job of version %d, with turns: %t; %s", j.version, hasTurns, j.describe())
+	}
+	want := map[string]int{"charge": 1}
+	if j.failed {
+		want["charge"]++
+	}
+	for _, name := range shape.steps {
 		want[name] = 1
 	}
 	j.had(want)

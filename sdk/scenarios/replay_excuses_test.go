@@ -125,7 +125,7 @@ func (h *history) margin(n *node, first, changed choice) string {
 		}
 	}
 	// An event loop reacts to one outcome before it gets the next, so their order decides.
-	if winner := losersOf(n, changed.value)[first.value]; h.language != "go" && margin == excuseClose && winner != nil && loser != nil {
+	if winner := losersOf(n, changed.value)[first.value]; margin == excuseClose && winner != nil && loser != nil {
 		if winner[len(winner)-1].Op != "delay" && loser[len(loser)-1].Op != "delay" {
 			return ""
 		}
@@ -133,9 +133,9 @@ func (h *history) margin(n *node, first, changed choice) string {
 	return margin
 }
 
-// outlasted reports whether a timeout has clearly won against a single step, which Python and TypeScript record.
+// outlasted reports whether a timeout has clearly won against a single step, which the trace records.
 func (h *history) outlasted(n *node, c choice) bool {
-	if h.language == "go" || len(n.Ops) != 1 || n.Ops[0].Op != "step" || !h.struck(n.Ops[0], c) {
+	if len(n.Ops) != 1 || n.Ops[0].Op != "step" || !h.struck(n.Ops[0], c) {
 		return false
 	}
 	// A canceled job may have no time for a timer, and any run may be the one that stores the receipt.
@@ -232,7 +232,7 @@ func (h *history) excuseForMissingCall(n *node) string {
 			return call != n.Act && h.before(c.opened, about("call", call.Name)) && !h.during(c, outcomeFor(call.Name)) &&
 				(h.before(c.opened, outcomeFor(call.Name)) || !h.during(c, about("call", call.Name)) && !h.everCut(call))
 		}
-		if n.Losers == "cancel" && (between || h.language == "go") && slices.ContainsFunc(callsOf(n.parts()), lacks) {
+		if n.Losers == "cancel" && between && slices.ContainsFunc(callsOf(n.parts()), lacks) {
 			return excuseBetween
 		}
 	}

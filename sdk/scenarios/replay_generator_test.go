@@ -25,7 +25,6 @@ type plan struct {
 type generator struct {
 	*rand.Rand
 	number, nodes int
-	language      string
 	// cancels is false for a language that cannot cancel a call.
 	cancels, strict bool
 	// slow allows constructs that the quick form has no time for.
@@ -44,9 +43,10 @@ type place struct {
 
 // generate returns one of the handlers of a seed, under a number of its own.
 func generate(seed uint64, which, number int, language string, mode replayMode) plan {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number, language: language}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number}
 	g.cancels, g.slow = language != "typescript", which > quickHandlers
-	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, which: which}
+	p := plan{handler: handler{Number: number}, which: which}
+	g.chance(40) // without this draw, every seed would select other handlers
 	g.strict = g.chance(50) || mode == modeNoDelays
 	p.versioned = g.strict
 	for range g.between(1, 3) {
@@ -291,12 +291,9 @@ func (g *generator) request() *node {
 
 // requestInTheBackground is a request whose reply the handler awaits on its own goroutine or task.
 func (g *generator) requestInTheBackground() *node {
-	// The deferred cancel of a lenient Go handler always ends its goroutine, and an earlier
-	// construct could stop a strict job and so make it lenient.
-	mayScope := g.language != "go" || g.strict && g.nodes == 0
 	n := g.request()
 	n.Op, n.Style = "background", "plain"
-	if g.chance(70) && mayScope {
+	if g.chance(70) {
 		n.Style = "scoped"
 	}
 	return n
@@ -432,9 +429,6 @@ func (g *generator) timeoutWithALaterAct() *node {
 	n := g.timeoutBesideADelay(place{})
 	timeout := n.Branches[0][0]
 	timeout.Later = true
-	if g.language == "go" { // a worker can see the deadline of a context, but not time.After
-		timeout.Losers = "cancel"
-	}
 	return n
 }
 

@@ -296,7 +296,7 @@ func (h *history) checkCleanup() (found []finding) {
 	if h.any(ofType("continued")) {
 		found = append(found, violation("a continue retains a cleanup", cleanup, "%s", cleanup.Name))
 	}
-	done, plain := 0, !h.Polite
+	done, plain := 0, true
 	for _, n := range h.Ops {
 		if n.Op == "step" && h.certainlyGot(n) {
 			done++

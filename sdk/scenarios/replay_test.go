@@ -60,6 +60,9 @@ func TestReplay(t *testing.T) {
 		if *replayHandlers == 0 {
 			break
 		}
+		if recordsTurns(language) {
+			continue
+		}
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
 			r := &replays{t: t, seed: seed, mode: mode, language: language, counts: make(map[string]int)}
@@ -131,7 +134,6 @@ func (r *replays) run() {
 
 func (r *replays) workerCommand() []string {
 	return map[string][]string{
-		"go":         {os.Args[0]},
 		"python":     {os.Getenv("SCENARIO_PYTHON"), "../python/tests/replay_worker.py"},
 		"typescript": {"node", filepath.Join(os.Getenv("SCENARIO_TYPESCRIPT"), "build/test/replay-worker.js")},
 	}[r.language]
@@ -264,9 +266,9 @@ func (r *replays) try(p plan) {
 		if r.count("VIOLATION: %s, %s [%s]", mode, f.what, f.shape) > *replayDetails {
 			continue
 		}
-		r.t.Logf("handler %d, polite: %t\n%s\n%s\n%s\nTo run it again: go test -tags slow ./sdk/scenarios -run TestReplay/%s "+
+		r.t.Logf("handler %d\n%s\n%s\n%s\nTo run it again: go test -tags slow ./sdk/scenarios -run TestReplay/%s "+
 			"-replay.mode %s -replay.seed %d -replay.only %d -replay.handlers 50",
-			p.Number, p.Polite, p.root().outline("", ""), h.describe(), j.describeJournal(), r.language, r.mode, r.seed, p.which)
+			p.Number, p.root().outline("", ""), h.describe(), j.describeJournal(), r.language, r.mode, r.seed, p.which)
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 	"time"
 
@@ -176,9 +176,8 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 		return o.parallel(ctx, run)
 	case "scope":
 		return interpret(work.Scope(ctx, o.Name), run, o.Ops)
-	case "version":
-		//lint:ignore SA1019 stored journals have version markers
-		return work.Version(ctx, run, o.Name, o.Latest)
+	case "version": // what is left of a version marker after the upgrade
+		return o.Latest, nil
 	case "long":
 		return work.ShouldContinueAsNew(ctx, run, o.Name)
 	case "continue":
@@ -209,24 +208,21 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 	return nil, fmt.Errorf("unknown operation %q", o.Op)
 }
 
-// parallel cancels the other branches on the first error, like an errgroup.
-func (o op) parallel(ctx context.Context, run *work.Run) (_ any, first error) {
+// parallel cancels the other branches on the first error.
+func (o op) parallel(ctx context.Context, run *work.Run) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var branches sync.WaitGroup
-	var failed sync.Once
-	values := make([]any, len(o.Branches))
+	var branches []*work.Future[[]any]
 	for i, branch := range o.Branches {
-		branches.Go(func() {
-			var err error
-			if values[i], err = interpret(work.Scope(ctx, strconv.Itoa(i)), run, branch); err != nil {
-				failed.Do(func() { first = err; cancel() })
-			}
-		})
+		branches = append(branches, work.Go(work.Scope(ctx, strconv.Itoa(i)), run, func(ctx context.Context) ([]any, error) {
+			return interpret(ctx, run, branch)
+		}))
 	}
-	branches.Wait()
-	return values, first
+	return work.All(ctx, branches...)
 }
+
+// makesCalls is false for the operations that a step's function may have.
+func (o op) makesCalls() bool { return o.Op != "write" && o.Op != "fail" }
 
 func (o op) step(ctx context.Context, run *work.Run) (any, error) {
 	options := []work.StepOption{work.StepTimeout(milliseconds(o.TimeoutMs)), work.StepTitle(o.Title)}
@@ -245,13 +241,21 @@ func (o op) step(ctx context.Context, run *work.Run) (any, error) {
 	if o.Once {
 		options = append(options, work.StepOnce())
 	}
-	return work.Do(ctx, run, o.Name, func(ctx context.Context) (any, error) {
+	name, inside, after := o.Name, o.Ops, []op(nil)
+	if slices.ContainsFunc(o.Ops, op.makesCalls) && !o.Once && os.Getenv("SCENARIO_NESTS") == "" {
+		ctx, name, inside, after = work.Scope(ctx, o.Name), "begin", nil, o.Ops
+	}
+	value, err := work.Do(ctx, run, name, func(ctx context.Context) (any, error) {
 		value, err := makeEffect(ctx, effect{Job: run.ID(), Name: o.Name, Key: work.IdempotencyKey(ctx)})
-		if err != nil || len(o.Ops) == 0 {
+		if err != nil || len(inside) == 0 {
 			return value, err
 		}
-		return interpret(ctx, run, o.Ops)
+		return interpret(ctx, run, inside)
 	}, options...)
+	if err != nil || len(after) == 0 {
+		return value, err
+	}
+	return interpret(ctx, run, after)
 }
 
 func makeEffect(ctx context.Context, e effect) (json.RawMessage, error) {

@@ -12,7 +12,6 @@ const (
 // handler is the input of a job.
 type handler struct {
 	Number  int     `json:"number"`
-	Polite  bool    `json:"polite,omitempty"`
 	Ops     []*node `json:"ops"`
 	Cleanup *node   `json:"cleanup,omitempty"`
 }
