@@ -104,12 +104,10 @@ func testFailedTool(t *testing.T, s *site, b *browser) {
 			if err != nil {
 				return "", err
 			}
-			return work.Do(ctx, run, "turn", func(ctx context.Context) (string, error) {
-				return work.Do(ctx, run, "tools/call", func(ctx context.Context) (string, error) {
-					work.Logger(ctx, run).Info("reading the table")
-					return lookUpOrder(ctx)
-				}, work.StepTitle("lookup_order"), work.StepArguments(map[string]int{"order": 17}), work.StepAttempts(3), work.StepBackoff(time.Millisecond, time.Millisecond))
-			})
+			return work.Do(work.Scope(ctx, "turn"), run, "tools/call", func(ctx context.Context) (string, error) {
+				work.Logger(ctx, run).Info("reading the table")
+				return lookUpOrder(ctx)
+			}, work.StepTitle("lookup_order"), work.StepArguments(map[string]int{"order": 17}), work.StepAttempts(3), work.StepBackoff(time.Millisecond, time.Millisecond))
 		})
 	})
 	s.submit(t, "support", "ticket")

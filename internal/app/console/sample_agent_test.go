@@ -30,7 +30,7 @@ func (s *site) runWorker(t *testing.T, handle func(*work.Worker)) {
 	})
 }
 
-// sampleAgent registers a research agent. It has nested steps, children, a retried step and a
+// sampleAgent registers a research agent. It has scopes, children, a retried step and a
 // question, and takes about 50 beats until it asks.
 func sampleAgent(beat time.Duration) func(*work.Worker) {
 	step := func(ctx context.Context, run *work.Run, name string, beats time.Duration, result any) error {
@@ -74,12 +74,11 @@ func sampleAgent(beat time.Duration) func(*work.Worker) {
 		if _, err := work.All(tools, searches...); err != nil {
 			return nil, err
 		}
-		report, err := work.Do(ctx, run, "write", func(ctx context.Context) (string, error) {
-			if err := step(ctx, run, "outline", 4, []string{"efficiency", "costs"}); err != nil {
-				return "", err
-			}
-			return work.Do(ctx, run, "draft", func(ctx context.Context) (string, error) { return draft(ctx, run) }, work.StepBackoff(5*beat, 5*beat))
-		})
+		writing := work.Scope(ctx, "write")
+		if err := step(writing, run, "outline", 4, []string{"efficiency", "costs"}); err != nil {
+			return nil, err
+		}
+		report, err := work.Do(writing, run, "draft", func(ctx context.Context) (string, error) { return draft(ctx, run) }, work.StepBackoff(5*beat, 5*beat))
 		if err != nil {
 			return nil, err
 		}
