@@ -57,7 +57,11 @@ func TestReleasedLenientJobsResume(t *testing.T) {
 					}
 					finishWithLargeValues(large)
 					killed.completes(`[null, [null], [null, "slow", null]]`)
-					killed.wrote("abcd")
+					if recordsTurns(language) {
+						killed.wrote("abccd") // the step "outer" has become a scope, so no run replaces its text
+					} else {
+						killed.wrote("abcd")
+					}
 					killed.had(map[string]int{"first": 1, "outer": 2, "slow": 2})
 					killed.keptKey("slow")
 				})
