@@ -89,27 +89,28 @@ func TestDeployCheck_GoWorkerWithEmbeddedNode(t *testing.T) {
 
 func TestDeployCheck_ManyJobs(t *testing.T) {
 	t.Parallel()
-	const kind = "many"
 	w := newWorldOf(t, 1)
-	var jobs []*job
-	for range *checkedJobCount {
-		jobs = append(jobs, w.submit(t, kind, deploying([]op{step("a"), signalWait("go")}, step("a2")), nil))
-	}
-	old := w.start(t, "go", kind)
-	for _, j := range jobs {
-		j.awaitSuspension()
-	}
-	old.kill()
+	count := *checkedJobCount
+	// A job with turns stays in its language, so each language checks a kind of its own.
 	for _, language := range languageNames() {
+		var jobs []*job
+		for range count {
+			jobs = append(jobs, w.submit(t, language, deploying([]op{step("a"), signalWait("go")}, step("a2")), nil))
+		}
+		old := w.start(t, language, language)
+		for _, j := range jobs {
+			j.awaitSuspension()
+		}
+		old.kill()
 		began := time.Now()
-		report, code := w.checkDeploy(t, language, kind, []string{"SCENARIO_CHECKABLE=1", "SCENARIO_DEPLOYED="})
+		report, code := w.checkDeploy(t, language, language, []string{"SCENARIO_CHECKABLE=1", "SCENARIO_DEPLOYED="})
 		t.Logf("%s: %d jobs in %v", language, report.Jobs, time.Since(began))
-		if report.Counts[deploycheck.OK] != len(jobs) || code != 0 {
+		if report.Counts[deploycheck.OK] != count || code != 0 {
 			t.Errorf("%s: got %v and the exit code %d for unchanged code", language, report.Counts, code)
 		}
 	}
-	report, code := w.checkDeploy(t, "go", kind, []string{"SCENARIO_CHECKABLE=1"}, "--max-findings=5")
-	if found, rest := report.Counts[deploycheck.Diverges], report.Counts[deploycheck.Unchecked]; found < 5 || rest == 0 || found+rest != len(jobs) || code != 8 {
+	report, code := w.checkDeploy(t, "go", "go", []string{"SCENARIO_CHECKABLE=1"}, "--max-findings=5")
+	if found, rest := report.Counts[deploycheck.Diverges], report.Counts[deploycheck.Unchecked]; found < 5 || rest == 0 || found+rest != count || code != 8 {
 		t.Errorf("got %v and the exit code %d, want the check to stop early", report.Counts, code)
 	}
 }
