@@ -70,14 +70,15 @@ var planActs = []history.Act{
 // makePlan generates a job's plan.
 func (ws *Workers) makePlan() (plan history.Plan) {
 	step, call := drawOf(ws, history.Step, history.Step, history.Retried), history.Call
-	for range ws.draw(4) {
+	// Many plans are short, so that even on a slow machine some jobs reach their call during an outage.
+	for range drawOf(ws, 0, 0, 1, 1, 2, 3) {
 		plan.Acts = append(plan.Acts, drawOf(ws, planActs...))
 	}
 	// A job with a recorded failure can be continued only if its own failure has a recorded cause.
 	if step == history.Retried || slices.ContainsFunc(plan.Acts, history.Act.RecordsFailure) {
 		call = history.DoCall
 	}
-	if ws.draw(3) == 0 {
+	if len(plan.Acts) == 0 && ws.draw(4) > 0 || ws.draw(3) == 0 {
 		// After a step, the next generation keeps all earlier results, also a question without an answer.
 		plan.Acts = append(plan.Acts, step, call, step)
 	}
