@@ -17,7 +17,7 @@ func rerunRefusal(j *journal.Plan) *lifeRefusal {
 	refusal := &lifeRefusal{reason: refusedUnsafe}
 	switch problem := j.RerunProblem; {
 	case problem.PlainJob:
-		refusal.advice = "has not recorded the order of its calls as a workflow does, so --rerun does not apply. Continue it without --rerun, or use --from with the step"
+		refusal.advice = "is not a workflow, and its worker has recorded no turns, so --rerun does not apply. Continue it without --rerun, or use --from with the step"
 	case problem.Unmatched != "":
 		refusal.reason = refusedNoStep
 		refusal.advice = fmt.Sprintf("has no failure that matches %q, and no finished step of that name. "+
