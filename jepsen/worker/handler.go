@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,7 +50,8 @@ func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (
 		}
 	}()
 	listens := ctx
-	if a.draw(8) == 0 { // a handler that does not listen to its context
+	// Some handlers do not listen to their context. Their steps count as a cleanup, which rules out a continue.
+	if needsContinue := slices.Contains(plan.Acts, history.Call) || slices.Contains(plan.Acts, history.DoCall); !needsContinue && a.draw(8) == 0 {
 		ctx = context.WithoutCancel(ctx)
 	}
 	err = a.do(context.WithValue(ctx, attemptKey{}, a), plan)
