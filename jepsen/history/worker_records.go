@@ -65,7 +65,9 @@ const (
 func (a Act) TakesSignal() bool { return a == WaitFor || a == SignalBranch }
 
 // RecordsFailure reports whether the handler may proceed after a recorded failure in the act.
-func (a Act) RecordsFailure() bool { return a == Fallback || a == Loop || a == Timeout }
+func (a Act) RecordsFailure() bool {
+	return a == Fallback || a == Loop || a == Timeout || a == Question
+}
 
 // ProviderDown is the code by which bulks select the jobs that they continue.
 const ProviderDown = "provider_down"

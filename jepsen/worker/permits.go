@@ -122,13 +122,14 @@ func (a *meteredAttempt) callProvider(ctx context.Context, path string, s histor
 		a.releaseLease(ctx)
 	}
 	a.noteCall(&call, true)
-	// A step that reports nothing is charged its estimate.
-	if !exact || a.draw(2) == 0 {
+	// A step that reports nothing is charged its estimate, unless it pauses a key.
+	fate := a.draw(16)
+	if !exact || fate == 0 || a.draw(2) == 0 {
 		if err := work.ReportUsage(ctx, work.Units{history.Unit: call.Used}); err != nil {
 			return err
 		}
 	}
-	switch fate := a.draw(16); {
+	switch {
 	case fate == 0 && call.Has(history.RateKey):
 		return work.PauseKey(history.RateKey, 200*time.Millisecond, work.Code(flaky, nil))
 	case fate <= 1:

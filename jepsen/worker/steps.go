@@ -94,13 +94,15 @@ func (a *attempt) loop(ctx context.Context, name string) (charged string, err er
 
 // timeout returns how far the calls under a timeout have come.
 func (a *attempt) timeout(ctx context.Context, name string) (string, error) {
-	ctx, cancel := work.WithTimeout(ctx, a.run, name, a.drawTime(10*time.Millisecond, 400*time.Millisecond))
+	// In the handler's own scope, the timer that is left open would rule out a continue.
+	ctx, scope := work.Scope(ctx, name), name+"/"
+	ctx, cancel := work.WithTimeout(ctx, a.run, "limit", a.drawTime(10*time.Millisecond, 400*time.Millisecond))
 	defer cancel()
 	reached := "nothing"
-	err := a.step(ctx, step{name: name + " step", fault: a.half(flaky)})
+	err := a.step(ctx, step{scope: scope, name: "step", fault: a.half(flaky)})
 	if err == nil {
 		reached = "step"
-		err = a.timer(ctx, "", name+" timer", 200*time.Millisecond)
+		err = a.timer(ctx, scope, "timer", 200*time.Millisecond)
 	}
 	switch {
 	case err == nil:

@@ -80,7 +80,13 @@ func (ws *Workers) makePlan() (plan history.Plan) {
 	}
 	if len(plan.Acts) == 0 && ws.draw(4) > 0 || ws.draw(3) == 0 {
 		// After a step, the next generation keeps all earlier results, also a question without an answer.
-		plan.Acts = append(plan.Acts, step, call, step)
+		plan.Acts = append(plan.Acts, step, call)
+		if call == history.DoCall { // a replay whose own code fails for good before a recorded call has diverged
+			plan.Acts = append(plan.Acts, step)
+		}
+	}
+	if slices.Contains(plan.Acts, history.Call) {
+		return plan
 	}
 	switch ws.draw(16) {
 	case 0:
