@@ -43,7 +43,7 @@ func (c *AppendEvent) marksJournal(p *process, command Command) (marks bool, ref
 // outdatesJournal reports whether a release hands the job over to the workers without a language.
 func (c *ReleaseForRetry) outdatesJournal(p *process) bool {
 	return c.Uncounted && c.Failure != nil && c.Failure.Code == rules.FailureJournalOutdated &&
-		!p.ended() && p.leased() && p.lease.HasLanguage && p.ran.Journal == "" && !p.ran.Lenient
+		!p.ended() && p.leased() && p.lease.HasLanguage && p.ran.Journal == ""
 }
 
 func (p *process) setJournal(journal, language string) {

@@ -71,7 +71,7 @@ func (j *tracedJob) check(err error) {
 // record stores the entries under a claim without a language.
 func (j *tracedJob) record(entries []string) {
 	ctx := j.t.Context()
-	_, err := work.Submit(ctx, j.Registry, "job", nil, work.ID("job"))
+	_, err := work.Submit(ctx, j.Registry, "job", nil, work.ID("job"), work.CleanupTimeout(time.Hour))
 	j.check(err)
 	owner := registry.LeaseOwnerIdentity{OwnerID: "old", IncarnationID: "1"}
 	claims, err := j.ClaimNext(ctx, registry.ClaimNextRequest{Owner: owner, TTLMs: 60_000, Limit: 1, Start: true, DerivesKeys: true})
@@ -184,6 +184,37 @@ func TestAdoption_SurvivesAnErrorOfTheHandler(t *testing.T) {
 	runTraced(t, []string{tracedStep("a"), tracedStep("b")}, handler, func(j *tracedJob) {
 		if job := j.settles(registry.StateCompleted, registry.JournalTurns, "c"); job.Runs.Failures != 1 {
 			j.t.Errorf("the job has taken %+v", job.Runs)
+		}
+	})
+}
+
+func TestAdoption_LetsACancellationInterruptOwnCode(t *testing.T) {
+	handler := func(ctx context.Context, run *work.Run, j *tracedJob) error {
+		if err := j.steps(ctx, run, "a"); err != nil {
+			return err
+		}
+		<-ctx.Done()
+		cleanup := context.WithoutCancel(ctx)
+		_, err := work.Timer(cleanup, run, "forces a replay", time.Minute).Await(cleanup)
+		return errors.Join(ctx.Err(), err, j.steps(cleanup, run, "undo"))
+	}
+	for _, delay := range []time.Duration{0, time.Minute} {
+		runTraced(t, []string{tracedStep("a")}, handler, func(j *tracedJob) {
+			time.Sleep(delay)
+			j.check(work.Cancel(j.t.Context(), j.Registry, "job", "no"))
+			j.settles(registry.StateCancelled, registry.JournalTurns, "undo")
+		})
+	}
+}
+
+func TestAdoption_LeavesACleanupEvenOfALenientJob(t *testing.T) {
+	const interrupted = `work.outcome:a {"name":"a","kind":"interrupted","error":{"code":"interrupted","message":"canceled"}}`
+	runTraced(t, []string{tracedStep("first"), interrupted}, runsSteps("first", "a"), func(j *tracedJob) {
+		j.settles(registry.StateRunning, registry.JournalTrace)
+		j.check(work.Cancel(j.t.Context(), j.Registry, "job", "no"))
+		j.deployAndRelease(runsSteps("first", "a"), true)
+		if failure := j.settles(registry.StateRunning, registry.JournalTrace).Runs.LastFailure; !strings.Contains(failure.Message, "has begun the job's cleanup") {
+			j.t.Errorf("the failure is %+v", failure)
 		}
 	})
 }

@@ -153,7 +153,7 @@ func TestWait_RejectsANativeDeadline(t *testing.T) {
 		defer cancel()
 		return nil, s.listen(ctx, "approve")
 	}, func(s *scenario) {
-		s.fails(work.FailureInvalidStep, "use work.WithTimeout")
+		s.fails(work.FailureInvalidStep, "work.StepTimeout or work.WithTimeout")
 	})
 }
 

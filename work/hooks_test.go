@@ -65,7 +65,7 @@ func TestHooks(t *testing.T) {
 			return nil, s.nap(ctx)
 		}, "/1/a=completed +labels:true /1=waiting /2=completed"},
 		"a child gets the labels of its hook": {func(ctx context.Context, s script) (any, error) {
-			labels, err := work.Spawn[any](ctx, s.run, "child", "labels", nil, work.Label("own", "x")).Await(ctx)
+			labels, err := work.Spawn[any](ctx, s.run, "child", "labels", nil, work.Label("own", "x"), work.After(time.Second)).Await(ctx)
 			if err == nil {
 				s.note(fmt.Sprint(labels))
 			}

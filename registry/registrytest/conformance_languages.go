@@ -124,7 +124,7 @@ var languageChecks = []Check{
 			s.giveBack(s.claimedIn("go", id), outdated)
 			s.update(id, registry.ProcessUpdate{Lenient: true})
 			s.giveBack(s.claimedIn("go", id), outdated)
-			s.hasJournal(id, "", "go")
+			s.hasJournal(id, registry.JournalTrace, "")
 		},
 	},
 }

@@ -1,3 +1,5 @@
+//go:build slow
+
 package integration_test
 
 import (
@@ -10,13 +12,11 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
 func TestWorker_WaitsForTheStorageFormat(t *testing.T) {
-	slowtest.Mark(t)
 	t.Parallel()
 	held := uint32(rules.LanguageFormat - 1)
 	nodes := nodetest.Start(t, 1, func(c *node.Config) { c.HoldFormat = held })

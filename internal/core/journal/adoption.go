@@ -9,7 +9,7 @@ import (
 )
 
 // This file decides whether the journal of a plain job that has no turns, as workers up to 0.7.0 wrote it,
-// can be replayed exactly. Such a journal does not say in which order branches have reacted. Spec 18.5.
+// can be replayed exactly. Such a journal does not say in which order branches have reacted. Spec 21.5.
 
 // maxAdoptedBytes bounds the paths that one turns entry has to list.
 const maxAdoptedBytes = registry.MaxJSONBytes / 2
@@ -40,7 +40,8 @@ func (j *Journal) Unadoptable(continued registry.PastLife) string {
 // OutdatedMessage returns that of [rules.FailureJournalOutdated].
 func OutdatedMessage(problem string) string {
 	return "the journal is from an older worker, and cannot be replayed exactly: " + problem + ". Keep a worker of 0.7.0 running until the job has finished. " +
-		"If corrected code fits the journal, run `job release`. If the order of its calls does not matter, run `job release --lenient`"
+		"If corrected code fits the journal, run `job release`. " +
+		"If the order of its calls does not matter, and steps whose names have changed may run again, run `job release --lenient`"
 }
 
 func (j *Journal) unadoptableEntry(e *Entry) string {

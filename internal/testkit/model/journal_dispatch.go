@@ -43,5 +43,5 @@ func outdates(op ReleaseForRetry, p *Process) bool {
 	if failure == nil || failure.Code != "journal_outdated" || !op.Retry.Uncounted {
 		return false
 	}
-	return p.State == registry.StateRunning && !p.Lease.Over && p.Lease.HasLanguage && p.Runs.Journal == "" && !p.Runs.Lenient
+	return p.State == registry.StateRunning && !p.Lease.Over && p.Lease.HasLanguage && p.Runs.Journal == ""
 }

@@ -2,6 +2,7 @@ package workflowtest
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -209,8 +210,10 @@ func (a *attempt) leave() {
 			a.leftovers["the job left while a function was running"] = path
 		}
 	}
+	// A plain handler does not learn what a timeout has given up if its attempt ends in that turn.
+	mayMissTimeout := a.isOver && slices.ContainsFunc(a.journal().Entries(), func(e *journal.Entry) bool { return e.Path.Parent() == journal.ScopeTimeout })
 	for path := range a.returnedAt {
-		if !a.isGivenUp(path) && !a.isStored(path) {
+		if !a.isGivenUp(path) && !a.isStored(path) && !mayMissTimeout {
 			a.leftovers["the job left without storing a result"] = path
 		}
 	}

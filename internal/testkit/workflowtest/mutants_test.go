@@ -128,8 +128,8 @@ var mutants = []mutant{
 		code: "if !a.cancellationIsDue() { for _, run := range plan.startable { a.launch(run) }; return nil }",
 	},
 	{
-		name: "own code is interrupted while a step is open", problem: missesResult, plain: true, seed: 5,
-		file: "plain_cancellation.go", anchor: "isStep :=", code: "return w.attempt().recordsStepsFirst() && !w.journal.ReachedAll()",
+		name: "a cancellation of own code gives up a finished step", problem: missesResult, plain: true, seed: 5,
+		file: "plain_cancellation.go", anchor: "c.unwatch()", code: "continue",
 	},
 	{
 		name: "a turn that was cut short gets no further calls", problem: "an attempt failed: [replay_diverged", plain: true, seed: 1,

@@ -202,7 +202,9 @@ func (o *oracle) checkCalls(events []Event) {
 		event.AtMs = 0
 		delete(missing, event)
 		if _, hasFunction := risks[event.Kind]; hasFunction && event.Type == Received {
-			o.promised[event] = true
+			if !o.followsInterruption(event.Path) {
+				o.promised[event] = true
+			}
 			o.finished[event.Path] = true
 		} else if event.Kind == "child" && event.Type == Called {
 			if o.parsed.Start(journal.Path(event.Path)) != nil {

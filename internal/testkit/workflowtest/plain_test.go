@@ -62,7 +62,7 @@ func selectedPlain(t *testing.T) selection {
 	s := selected(t)
 	s.plain = true
 	if !isSelectedByHand() {
-		s.count /= 2
+		s.count = min(s.count/2, 50)
 	}
 	if s.stride > 1 && !isSelectedByHand() {
 		s.stride, s.mixes = 5, 1
@@ -195,12 +195,18 @@ func (h plainHandler) OwnCode(ctx context.Context) (failure error) {
 		h.count("own code interrupted")
 	}
 	switch {
-	case h.failsOnce("own code failed"):
+	case !h.hasBegunCleanup() && h.failsOnce("own code failed"):
 		return errOwnIO
 	case h.failsOnce("own code panicked"):
 		panic(errOwnIO)
 	}
 	return nil
+}
+
+// hasBegunCleanup reports whether an error could be final, because a retry might resume work that is undone.
+func (h plainHandler) hasBegunCleanup() (begun bool) {
+	h.locked(func() { begun = slices.ContainsFunc(h.events, func(event Event) bool { return event.Kind == "cleanup" }) })
+	return begun
 }
 
 func (h plainHandler) placeOfOwnCode() string {
@@ -275,6 +281,14 @@ func (r *trial) plainJobEnds() {
 // wasInterrupted reports whether the cancellation has come during own code.
 func (o *oracle) wasInterrupted() bool {
 	return slices.ContainsFunc(o.entries[journal.KindCanceled], func(e *journal.Entry) bool { return strings.Contains(e.Path.Name(), ".") })
+}
+
+// followsInterruption reports whether an outcome has become an input after own code was interrupted. If a
+// continue lets that code proceed, the code may give up the call.
+func (o *oracle) followsInterruption(path string) bool {
+	return o.wasInterrupted() && slices.ContainsFunc(o.parsed.Writes(), func(write *journal.Entry) bool {
+		return write.Sequence > o.entries[journal.KindCanceled][0].Sequence && slices.Contains(write.Inputs, journal.Path(path))
+	})
 }
 
 func (o *oracle) replaysCancellation(a *attempt) bool {

@@ -198,6 +198,8 @@ func (o *operator) cancel(ctx context.Context, id string, force bool) {
 			o.tell("  %s is canceled, force=%t", id, force)
 			o.counts["canceled"]++
 			o.hasLeftChild = true
+			// Without a rehearsal, any cleanup of a canceled job may be an undo.
+			o.hasReacted = o.hasReacted || o.saga.plainShare > 0
 		})
 	}
 }
@@ -341,10 +343,21 @@ func (o *operator) usualContinue() string {
 	if !o.isUsual || o.hasReacted || o.saga.hasBugs {
 		return ""
 	}
+	if log := o.replays[jobID]; log.job.variant == sagaPlainKind && o.needsRehearsal(log) {
+		return ""
+	}
 	if slices.ContainsFunc(o.replays[jobID].ends, func(end callEnd) bool { return end.hasFailed() && strings.HasPrefix(end.path, "map ") }) {
 		return "a map's failed items"
 	}
 	return "the usual continue"
+}
+
+// needsRehearsal reports whether a journal alone cannot show that a continue is safe. A cleanup may have undone
+// work after an error of the handler's own code, and one branch may have reacted to the failure of another.
+func (o *operator) needsRehearsal(log *replayLog) bool {
+	failedInCleanup := func(end callEnd) bool { return end.inCleanup && (end.hasFailed() || end.wasGivenUp()) }
+	hasBranches := func(b *block) bool { return b.kind == "parallel" && log.job.contains(b) }
+	return slices.ContainsFunc(log.ends, failedInCleanup) || slices.ContainsFunc(o.saga.blocks, hasBranches)
 }
 
 // failedUndos returns the refunds that have failed in the cleanups of a job. It returns none if a call

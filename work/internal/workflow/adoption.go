@@ -11,7 +11,7 @@ import (
 
 // This file adopts the journal of a plain job that has no turns, as workers up to 0.7.0 wrote it. If that job has
 // made one call at a time, its outcomes have only one possible order. They are delivered in memory, and
-// listed only if the handler fits, so that an older worker can still take a job that does not. Spec 18.5.
+// listed only if the handler fits, so that an older worker can still take a job that does not. Spec 21.5.
 
 // beginAdoption precedes the handler's code. A job that has the mark of this engine needs it only if a crash
 // has cut its adoption short, or a continue has discarded that write.
@@ -22,7 +22,11 @@ func (r *replay) beginAdoption() {
 	if !r.adopts || rules.HasTurns(a.Job) {
 		return
 	}
-	if reason := a.Journal.Unadoptable(journal.LastContinue(a.Job)); reason != "" {
+	isInterruption := func(e *journal.Entry) bool { return e.Kind == journal.KindInterrupted }
+	if a.Job.Runs.Cancellation != nil && slices.ContainsFunc(a.Journal.Entries(), isInterruption) {
+		// Even a lenient job stops, since its handler would get that error without the cancellation, and skip the cleanup.
+		_ = r.stop(failure(rules.FailureJournalOutdated, "an older worker has begun the job's cleanup. Keep a worker of 0.7.0 running until the job has finished"))
+	} else if reason := a.Journal.Unadoptable(journal.LastContinue(a.Job)); reason != "" {
 		r.diverge(callsAdvice, "it has %s", reason)
 	}
 }
@@ -125,7 +129,7 @@ func (w *Workflow) waitingBranches() (count int) {
 
 // oldestRecorded returns the oldest outcome that is awaited, or those of the members of a group that had finished by then.
 func (r *replay) oldestRecorded() (outcomes []*journal.Entry) {
-	if r.Closed() || r.done {
+	if r.Closed() || r.done || r.paused {
 		return nil
 	}
 	var oldest *journal.Entry

@@ -25,7 +25,7 @@ type story struct {
 	program program
 	// want has the final state of each generation, with the steps that ran in it.
 	want string
-	// wantPlain replaces want in a plain job, which a cancellation ends only if it has cost a call.
+	// wantPlain replaces want in a plain job, which has no rehearsal, and which a cancellation ends only if it has cost a call.
 	wantPlain string
 	// readsTime means that the program needs Run.Now, which a plain job lacks.
 	readsTime bool
@@ -143,7 +143,7 @@ func TestTrip(t *testing.T) {
 		"canceled_during_booking":  {program: trip(cancels, works), want: canceled + "rejected"},
 		"canceled_during_release":  {program: trip(down, cancels), want: canceled + "rejected"},
 		"canceled_after_timeout":   {program: trip(works, cancels), want: canceled + "rejected"},
-		"failed_release":           {program: trip(down, down), want: failed + "failed [release], failed [release], rejected"},
+		"failed_release":           {program: trip(down, down), want: failed + "failed [release], failed [release], rejected", wantPlain: failed + "rejected, rejected, rejected"},
 		"from_first_booking": {
 			program: trip(down, works), from: []string{"hotel", "hotel"}, client: confirmIn(3),
 			want: repairedAfter(released, released, "flight hotel"),

@@ -42,14 +42,17 @@ func (w *Workflow) findDropped() (string, error) {
 		}
 	}
 	for _, c := range w.made {
-		if c.Kind != journal.KindSpawn || c.Detached || c.Done() || c.hasLost() || isCanceledByCode(c.ctx) {
+		if c.Kind != journal.KindSpawn || c.Done() || c.hasLost() || isCanceledByCode(c.ctx) {
 			continue
 		}
-		problem := fmt.Sprintf("%v was not awaited: await it, or spawn it with work.Detached", c)
 		start := w.journal.Start(c.Path)
-		if start == nil {
-			return problem, nil
+		switch {
+		case start == nil && c.Detached, start != nil && start.Detached:
+			continue
+		case start == nil:
+			return fmt.Sprintf("%v was not awaited: await it, or spawn it with work.Detached", c), nil
 		}
+		problem := fmt.Sprintf("%v was not awaited: await it. This child has started, so work.Detached would apply only to those of new jobs", c)
 		if needed, err := w.attempt().host.NeedsAwait(start.Child); needed || err != nil {
 			return problem, err
 		}

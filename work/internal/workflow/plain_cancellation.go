@@ -34,7 +34,7 @@ func (w *Workflow) pauseForCancellation() bool {
 		w.paused = w.canceledAt == w.ownCodePath()
 	case a.OnlyReplays || !a.cancellationIsDue():
 		return false
-	case w.replaying || w.adopts:
+	case w.replaying:
 		if rules.CleanupMs(a.Job) == 0 { // nothing would limit the replay, and a moment earlier the job had ended too
 			a.Halt(a.CancelCause)
 		}
@@ -46,16 +46,25 @@ func (w *Workflow) pauseForCancellation() bool {
 
 // mayHideOutcome reports whether a cleanup that began now could miss something that is done.
 func (w *Workflow) mayHideOutcome() bool {
-	isStep := func(c *Call) bool { return c.Kind == journal.KindResult }
-	return slices.ContainsFunc(w.openCalls(), isStep) || w.attempt().recordsStepsFirst() && !w.journal.ReachedAll()
+	mayHaveCommitted := func(c *Call) bool { return c.Transactional && (c.run == nil || c.run.interrupt == nil) }
+	return slices.ContainsFunc(w.openCalls(), mayHaveCommitted) || w.attempt().recordsStepsFirst() && !w.journal.ReachedAll()
 }
 
-// resumeHandler lets the handler finish its own code before any other branch runs.
-func (w *Workflow) resumeHandler() {
-	if w.paused {
-		w.paused = false
-		w.ready = slices.Insert(w.ready, 0, w.main)
+// cancel delivers the cancellation. A handler that it interrupts finishes its own code before any other branch runs.
+func (w *Workflow) cancel(input *journal.Entry) {
+	w.cancelRoot(w.attempt().CancelCause)
+	if !w.paused {
+		return
 	}
+	w.paused = false
+	for _, c := range w.openCalls() {
+		if outcome := w.journal.Outcome(c.Path); outcome != nil && outcome.Sequence < input.Sequence {
+			c.unwatch() // the step had finished, which the cleanup has to know
+		}
+	}
+	w.watches.notify()
+	w.interruptGivenUp()
+	w.ready = slices.Insert(w.ready, 0, w.main)
 }
 
 // withdrawsInterruption reports whether a write lists a cancellation that has cut a turn short, and that a

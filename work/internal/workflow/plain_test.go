@@ -85,11 +85,46 @@ func TestPlainCleanup_GetsTheResultOfABranch(t *testing.T) {
 	inBubble(t, "step_returns_during_own_code", func(x *fixture) {
 		x.startPlain(func(ctx context.Context, f *flow) error {
 			payment := f.branch(ctx, step("pay", takes(time.Second)))
-			err := sequence(step("a", works), takes(time.Minute), requestsCancellation, takes(time.Minute), receive("never"))(ctx, f)
+			err := sequence(step("a", works), takes(time.Minute), requestsCancellation, takes(week))(ctx, f)
 			ctx = context.WithoutCancel(ctx)
-			return errors.Join(err, f.take(ctx, payment), f.step(ctx, "refund", works))
+			return errors.Join(err, f.take(ctx, payment), sequence(sleep("forces a replay", time.Minute), step("refund", works))(ctx, f))
 		}, cleanupTimeout)
 		x.endsCanceled("a pay refund")
+		x.equal("the steps that were given up", len(x.entries(journal.KindInterrupted)), "0")
+	})
+}
+
+func TestPlainCancellation_InterruptsOwnCodeAndAnOpenStep(t *testing.T) {
+	inBubble(t, "step_is_running", func(x *fixture) {
+		x.startPlain(func(ctx context.Context, f *flow) error {
+			f.branch(ctx, step("pay", takes(week)))
+			cleanup := sequence(sleep("forces a replay", time.Minute), step("refund", works))
+			return withUndo(sequence(step("a", takes(time.Second)), inAttempt(1, requestsCancellation), takes(week)), cleanup)(ctx, f)
+		}, cleanupTimeout)
+		x.endsCanceled("a pay refund")
+		x.equal("the steps that were given up", len(x.entries(journal.KindInterrupted)), "1")
+	})
+}
+
+func TestPlain_StoresTheResultOfABranchDuringOwnCode(t *testing.T) {
+	payment := step("pay", takes(2*time.Second))
+	inBubble(t, "before_a_crash", func(x *fixture) {
+		x.startPlain(func(ctx context.Context, f *flow) error {
+			paid := f.branch(ctx, payment)
+			crash := inAttempt(1, sequence(takes(time.Minute), losesLease))
+			return errors.Join(sequence(step("a", takes(time.Second)), crash)(ctx, f), f.take(ctx, paid))
+		})
+		x.equal("the state", x.awaitEnd().State, "completed")
+		x.hasRun("a pay")
+	})
+	inBubble(t, "before_its_timeout", func(x *fixture) {
+		x.startPlain(func(ctx context.Context, f *flow) error {
+			limited, cancel := work.WithTimeout(ctx, f.run, "limit", 10*time.Second)
+			defer cancel()
+			paid := f.branch(limited, payment)
+			return errors.Join(sequence(step("a", takes(time.Second)), takes(time.Minute))(ctx, f), f.take(ctx, paid))
+		})
+		x.equal("the state", x.awaitEnd().State, "completed")
 		x.equal("the steps that were given up", len(x.entries(journal.KindInterrupted)), "0")
 	})
 }
