@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/work/internal/workflow"
 )
 
 // addTraceback completes the failure of a handler or step. An error has no stack unless it prints one, so a
@@ -41,10 +42,9 @@ func printedStack(err error) string {
 
 // callersOf returns the start of a step's function, and the stack of the goroutine that is making the call.
 // The function itself runs on another one.
-func callersOf(function any) []uintptr {
-	var callers [32]uintptr
-	callers[0] = reflect.ValueOf(function).Pointer() + 1 // a frame has the address after its instruction
-	return callers[:1+runtime.Callers(2, callers[1:])]
+func callersOf(function any, w *workflow.Workflow) []uintptr {
+	start := reflect.ValueOf(function).Pointer() + 1 // a frame has the address after its instruction
+	return slices.Concat([]uintptr{start}, w.Callers())
 }
 
 // formatCallers lists the application's frames.

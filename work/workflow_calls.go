@@ -133,6 +133,7 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 	rejectIf(w, name, cmp.Or(err, rules.ValidatePresent("send", prompt.Send), stored.Check(), answers.checkType()))
 	made := &workflow.Call{Kind: journal.KindQuestion, Path: scopeOf(ctx).path.Child(name), Prompt: stored}
 	made.Accept = h.acceptor(answers.typ, made, &answers)
+	callers := callersOf(prompt.Send, w)
 	made.NewRun = func(execution *workflow.Execution) workflow.StepRun {
 		h := h.current()
 		latest := h.loop.Journal.LastRound(made.Path)
@@ -144,7 +145,7 @@ func (h *workflowHost) question(ctx context.Context, name string, within time.Du
 			return round{n: latest.N, number: latest.Number()}.send(ctx, h.attempt, previous, timeOf(h.NowMs()), within, prompt.Send)
 		}
 		o := h.optionsOf(stepCall{result: reflect.TypeFor[int64]()})
-		o.callers = callersOf(prompt.Send)
+		o.callers = callers
 		return h.newStep(execution, send, o)
 	}
 	if w.Make(ctx, made) {

@@ -34,7 +34,7 @@ func (h *workflowHost) do(ctx context.Context, step stepCall) (any, error) {
 	}
 	w.Make(ctx, made)
 	if h.current().loop.Journal.Outcome(made.Path) == nil { // a replayed step needs no traceback
-		o.callers = callersOf(step.function)
+		o.callers = callersOf(step.function, w)
 	}
 	w.AwaitStep(made)
 	return h.resultOfCall(made, func(c *baseCall, outcome *journal.Entry) (any, error) {

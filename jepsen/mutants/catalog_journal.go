@@ -10,7 +10,7 @@ func rule(name, breaks, file, old, replacement, test string) Mutant {
 	return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
 }
 
-// Rules returns the mutants of the journal's rules (spec 9), of plain handlers (spec 21), of permits (spec 13),
+// Rules returns the mutants of the journal's rules (spec 9), of plain handlers (spec 21.1 to 21.5), of permits (spec 13),
 // of locks (spec 20) and of single guarantees. They misbehave without any fault, so each names a test
 // that catches it, instead of a run.
 func Rules() []Mutant {

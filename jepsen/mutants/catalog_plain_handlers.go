@@ -1,6 +1,6 @@
 package mutants
 
-// plainRules returns the mutants of the rules for plain handlers (spec 21).
+// plainRules returns the mutants of the rules for plain handlers (spec 21.1 to 21.5).
 func plainRules() []Mutant {
 	const adoption = "work/internal/workflow/adoption.go"
 	return []Mutant{

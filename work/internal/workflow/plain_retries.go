@@ -37,19 +37,23 @@ func (w *Workflow) undoBeforeRetry() (undo *Call) {
 
 // prepareRetry precedes the end of an attempt that has failed or snoozed.
 func (a *Attempt) prepareRetry() {
-	w := a.live
 	a.storeWithinTurn()
-	if w.hasReturned {
-		return
+	if !a.live.hasReturned { // the error of one item must not cut off the steps of the others, which may run at most once
+		a.finishSteps(a.live.ending.Err, func(c *Call) bool { return c.item != nil })
 	}
-	// The error of one item must not cut off the steps of the others, which may run at most once.
-	isRunning := func(c *Call) bool { return c.item != nil && c.run != nil && c.run.interrupt != nil && !c.run.returned }
+}
+
+// finishSteps waits for some of the running steps of an attempt that is about to end.
+func (a *Attempt) finishSteps(reason error, matches func(*Call) bool) {
+	w := a.live
+	isRunning := func(c *Call) bool { return c.run != nil && c.run.interrupt != nil && !c.run.returned }
 	for _, c := range w.openCalls() {
-		if c.Transactional && c.run != nil && c.run.interrupt != nil { // it would wait for a commit, with its locks
-			c.run.interrupt(w.ending.Err)
+		if c.Transactional && isRunning(c) { // it would wait for a commit, with its locks
+			c.run.interrupt(reason)
 		}
 	}
-	for a.collectReturned(); a.Halted() == nil && !a.cancellationIsDue() && slices.ContainsFunc(w.openCalls(), isRunning); a.collectReturned() {
+	isAwaited := func(c *Call) bool { return isRunning(c) && matches(c) }
+	for a.collectReturned(); a.Halted() == nil && !a.cancellationIsDue() && slices.ContainsFunc(w.openCalls(), isAwaited); a.collectReturned() {
 		<-a.news
 	}
 }

@@ -40,8 +40,7 @@ const (
 
 // CallerRole returns the role of the calling goroutine.
 func CallerRole() Role {
-	role, _ := inspectStack()
-	return role
+	return InspectStack().Role
 }
 
 // InBranch reports whether the caller is workflow code.
@@ -68,24 +67,40 @@ func returnAddress(depth int, caller func(fn func())) uintptr {
 	return address[0]
 }
 
-// inspectStack also reports whether a panic has led to the caller, as part of a deferred function.
-func inspectStack() (role Role, panicking bool) {
-	var callers [32]uintptr
-	for skip, n := 0, len(callers); n == len(callers); skip += n {
-		n = runtime.Callers(skip, callers[:])
-		for _, address := range callers[:n] {
+// Stack is what a call needs to know about its goroutine. Reading that is the most expensive part of a call.
+type Stack struct {
+	Role Role
+	// panicking means that a panic has led to the call, as part of a deferred function.
+	panicking bool
+	innermost [32]uintptr
+	depth     int
+}
+
+// InspectStack describes the calling goroutine.
+func InspectStack() (s Stack) {
+	const skipped = 2 // runtime.Callers and this function
+	s.depth = runtime.Callers(skipped, s.innermost[:])
+	var outer [len(s.innermost)]uintptr
+	for skip, callers := skipped, s.innermost[:s.depth]; len(callers) > 0; callers = outer[:runtime.Callers(skip, outer[:])] {
+		for _, address := range callers {
 			switch address {
 			case panicAddress:
-				panicking = true
+				s.panicking = true
 			case branchAddress:
-				return Branch, panicking
+				s.Role = Branch
+				return s
 			case handlerAddress:
-				return Handler, panicking
+				s.Role = Handler
+				return s
 			}
 		}
+		skip += len(callers)
 	}
-	return NoRole, false
+	return s
 }
+
+// Callers returns the innermost return addresses of the latest call.
+func (w *Workflow) Callers() []uintptr { return w.stack.innermost[:w.stack.depth] }
 
 // CallerLine returns the file and line from which the application has called package work or taken a lock.
 func CallerLine() string {
