@@ -205,7 +205,9 @@ func (h plainHandler) OwnCode(ctx context.Context) (failure error) {
 
 // hasBegunCleanup reports whether an error could be final, because a retry might resume work that is undone.
 func (h plainHandler) hasBegunCleanup() (begun bool) {
-	h.locked(func() { begun = slices.ContainsFunc(h.events, func(event Event) bool { return event.Kind == "cleanup" }) })
+	h.locked(func() {
+		begun = slices.ContainsFunc(h.events, func(event Event) bool { return event.Kind == "cleanup" })
+	})
 	return begun
 }
 
