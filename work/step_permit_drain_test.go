@@ -77,6 +77,7 @@ func TestStepOnce_Drain(t *testing.T) {
 				if err := f.await(1); !c.canceled {
 					check(t, err)
 				}
+				slices.Sort(f.starts[:slices.Index(f.starts, "drained")]) // the steps may start together
 				if took := time.Since(f.began); !slices.Equal(f.starts, c.want) || took > 15*time.Second {
 					t.Errorf("got %q after %v, want %q", f.starts, took, c.want)
 				}
