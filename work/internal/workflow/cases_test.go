@@ -215,7 +215,7 @@ func TestContinue_ThreeOfHundred(t *testing.T) {
 	want := repairedAfter("100 steps", three, three)
 	checkStories(t, map[string]story{
 		"settle":            {program: settle(failing...), want: want},
-		"own_error":         {program: orElse(settle(failing...), bug(work.Fail("some_failed", nil))), want: want},
+		"own_error":         {program: orElse(settle(failing...), bug(work.Fail("some_failed", nil))), want: want, wantPlain: "failed [100 steps], rejected, rejected"},
 		"all":               {program: all(failing...), want: want},
 		"retries":           {program: settle(flaky...), want: want},
 		"timeouts":          {program: settle(timed...), want: want},
