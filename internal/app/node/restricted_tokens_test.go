@@ -115,18 +115,24 @@ func TestKindToken_Children(t *testing.T) {
 	}
 }
 
-// runOrder runs a Go worker until the job "order" has finished, which returns the result of its child.
+// runOrder runs a Go worker until the job "order" has returned the result of its child, or an attempt has failed.
 func runOrder(t *testing.T, c *client.Client) (string, error) {
-	w := work.NewWorker(c)
+	ctx, stop := context.WithCancelCause(t.Context())
+	w := work.NewWorker(c, work.WithObserver(func(s work.Settled) {
+		if s.Outcome == work.OutcomeRetried { // an outdated journal would wait for an older worker
+			job, err := c.GetProcess(ctx, s.JobID)
+			stop(errors.Join(err, fmt.Errorf("an attempt has failed: %+v", job.Runs.LastFailure)))
+		}
+	}))
 	work.Handle(w, "ship", func(context.Context, *work.Run, any) (string, error) { return "shipped", nil })
 	work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (string, error) {
 		return work.Spawn[string](ctx, run, "ship", "ship", nil).Await(ctx)
 	})
-	ctx, stop := context.WithCancel(t.Context())
 	stopped := make(chan error)
 	go func() { stopped <- w.Run(ctx) }()
 	result, err := work.Await[string](ctx, c, "order")
-	stop()
+	err = errors.Join(err, context.Cause(ctx))
+	stop(nil)
 	<-stopped
 	return result, err
 }
@@ -144,7 +150,7 @@ func TestForgedChild(t *testing.T) {
 		}
 		t.Run(fmt.Sprint("Go worker, detached ", detached), func(t *testing.T) {
 			result, err := runOrder(t, forge(t).app)
-			if failure, failed := errors.AsType[*work.Failure](err); !failed || failure.Code != work.FailureInvalidStep {
+			if err == nil || !strings.Contains(err.Error(), "this job has not spawned it") {
 				t.Errorf("the job returned %q, %v", result, err)
 			}
 		})
