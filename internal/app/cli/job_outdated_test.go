@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -99,5 +100,16 @@ func TestJobOutdated(t *testing.T) {
 	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{KindAllowed: new(false)})
 	if got := d.run("job", "outdated", "--kind", "email"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, jobtext.KindDeniedText) {
 		t.Errorf("for a hidden kind: %+v", got)
+	}
+}
+
+func TestJobOutdated_ListsTheCleanupOfALenientJob(t *testing.T) {
+	d := newDesk(t)
+	d.begin("undoing", "", journal.Entry{Kind: journal.KindInterrupted, Path: "ship", Error: &journal.Error{Code: rules.FailureInterrupted}})
+	d.must("job", "release", "--lenient", "undoing")
+	d.shows(t, "job outdated", "^no job needs a worker of 0.7.0$")
+	d.must("job", "cancel", "undoing")
+	if got := fmt.Sprint(d.run("job", "outdated")); !strings.Contains(got, "undoing") {
+		t.Errorf("the job is not listed: %s", got)
 	}
 }

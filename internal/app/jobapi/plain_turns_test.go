@@ -141,3 +141,16 @@ func TestPlainTurns_NeedsItsFormat(t *testing.T) {
 	a.call("HeartbeatJobs", `{"worker": {"id": "w", %s}}`, withLanguage).has(`{"code": null}`)
 	a.call("ListWorkers", `{}`).has(`{"workers": [{"awaits_format": true}]}`)
 }
+
+func TestPlainTurns_ReleasesTheCleanupOfALenientJob(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", `, "cleanup_timeout_ms": 600000`)
+	old := a.poll()
+	a.call("CancelJob", `{"job_id": "j", "reason": "why"}`)
+	old.advance(`"records": [{"path": "a", "interrupted": {"message": "canceled"}}], "trace": [{"type": "called", "path": "a"}]`)
+	old.finish(`"release": true`)
+	_, err := a.registry.UpdateProcess(t.Context(), "j", registry.ProcessUpdate{Lenient: true})
+	check(t, err)
+	a.pollDeclaring(withLanguage).has(`{"attempts": []}`)
+	a.expectJournal("j", registry.JournalTrace)
+}

@@ -17,13 +17,18 @@ func (s *Service) adopt(ctx context.Context, job *registry.ProcessRecord, out *p
 		return false, err
 	}
 	reason := j.Unadoptable(journal.LastContinue(job))
+	cleansUp := j.HasBegunCleanup(job)
 	if len(j.Entries()) > 0 {
 		out.Workflow.WithoutTurns = new(true)
 	}
 	j.Unlock()
-	if reason == "" || job.Runs.Lenient {
+	failure := &registry.RunFailure{Code: rules.FailureJournalOutdated, Message: journal.CleanupBegunMessage}
+	switch {
+	case cleansUp:
+	case reason == "" || job.Runs.Lenient:
 		return true, nil
+	default:
+		failure.Message = journal.Truncate(journal.OutdatedMessage("it has " + reason))
 	}
-	failure := &registry.RunFailure{Code: rules.FailureJournalOutdated, Message: journal.Truncate(journal.OutdatedMessage("it has " + reason))}
 	return false, s.node.ReleaseForRetry(ctx, (&attempt{lease: out.Lease}).completion(), registry.Retry{Failure: failure, Uncounted: true})
 }

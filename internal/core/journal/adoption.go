@@ -2,6 +2,7 @@ package journal
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -35,6 +36,15 @@ func (j *Journal) Unadoptable(continued registry.PastLife) string {
 		return "too many calls"
 	}
 	return ""
+}
+
+// CleanupBegunMessage is that of [rules.FailureJournalOutdated] after [Journal.HasBegunCleanup].
+const CleanupBegunMessage = "an older worker has begun the job's cleanup. Keep a worker of 0.7.0 running until the job has finished"
+
+// HasBegunCleanup reports whether a canceled job has an interrupted call. Even a lenient job is then not adopted,
+// since its handler would get that error without the cancellation, and skip the cleanup.
+func (j *Journal) HasBegunCleanup(job *registry.ProcessRecord) bool {
+	return job.Runs.Cancellation != nil && slices.ContainsFunc(j.steps, func(e *Entry) bool { return e.Kind == KindInterrupted })
 }
 
 // OutdatedMessage returns that of [rules.FailureJournalOutdated].

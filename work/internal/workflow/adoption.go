@@ -22,10 +22,8 @@ func (r *replay) beginAdoption() {
 	if !r.adopts || rules.HasTurns(a.Job) {
 		return
 	}
-	isInterruption := func(e *journal.Entry) bool { return e.Kind == journal.KindInterrupted }
-	if a.Job.Runs.Cancellation != nil && slices.ContainsFunc(a.Journal.Entries(), isInterruption) {
-		// Even a lenient job stops, since its handler would get that error without the cancellation, and skip the cleanup.
-		_ = r.stop(failure(rules.FailureJournalOutdated, "an older worker has begun the job's cleanup. Keep a worker of 0.7.0 running until the job has finished"))
+	if a.Journal.HasBegunCleanup(a.Job) {
+		_ = r.stop(failure(rules.FailureJournalOutdated, journal.CleanupBegunMessage))
 	} else if reason := a.Journal.Unadoptable(journal.LastContinue(a.Job)); reason != "" {
 		r.diverge(callsAdvice, "it has %s", reason)
 	}

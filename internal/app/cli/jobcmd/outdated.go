@@ -102,14 +102,21 @@ func (g *group) findOutdated(ctx context.Context, s remote.Server, filter regist
 
 // whyOutdated returns what only a worker of 0.7.0 can replay in a job's journal, or "".
 func whyOutdated(ctx context.Context, s remote.Server, r *registry.ProcessRecord) (string, error) {
-	if !jobtext.IsJob(r) || !jobtext.HasBegun(r) || rules.HasTurns(r) || r.Runs.Lenient || r.Status.State == registry.StateCompleted {
+	if !jobtext.IsJob(r) || !jobtext.HasBegun(r) || rules.HasTurns(r) || r.Status.State == registry.StateCompleted {
+		return "", nil
+	}
+	if r.Runs.Lenient && r.Runs.Cancellation == nil {
 		return "", nil
 	}
 	events, err := jobs.ReadEvents(ctx, s, r.ID, 0)
 	if errors.Is(err, registry.ErrNotFound) { // retention has deleted the job since it was listed
 		return "", nil
 	}
-	reason := journal.Load(events).Unadoptable(journal.LastContinue(r))
+	recorded := journal.Load(events)
+	if r.Runs.Lenient && !recorded.HasBegunCleanup(r) {
+		return "", err
+	}
+	reason := recorded.Unadoptable(journal.LastContinue(r))
 	if r.Runs.Journal == registry.JournalTrace {
 		reason = cmp.Or(reason, "calls that a newer worker has failed to replay")
 	}
